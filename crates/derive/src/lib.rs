@@ -1,13 +1,15 @@
 //! Mnemon's derive macros. Programs use `Record` through the `mnemon` crate.
 
+mod declared_field;
 mod record;
+mod serde_options;
 mod thread_safe;
 
 use proc_macro::TokenStream;
 use syn::Error;
 
 /// Implements `TypedRecord` for a struct, and adds a `Field` constant for each of its stored fields.
-#[proc_macro_derive(Record, attributes(key, index, unique))]
+#[proc_macro_derive(Record, attributes(key, index, unique, custom_ord))]
 pub fn derive_record(input: TokenStream) -> TokenStream {
     syn::parse(input)
         .and_then(|input| record::expand(&input))

@@ -1,41 +1,28 @@
-//! Conversion between Rust values and the encoded keys and records stored in tables.
+//! Converts between Rust values and the records of a table, whose schema may change while a handle exists.
 //!
-//! Keys and records are encoded and decoded directly, without an intermediate term tree. `mnemon_term`
-//! defines the encoding, and `layout` maps a type's fields to record positions.
+//! Records are encoded and decoded directly, without an intermediate term tree. `mnemon_term` defines the encoding, and
+//! `layout` maps a type's fields to the attributes of one schema.
 
+use std::any::type_name;
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use mnemon_store::{Collection, Row, Value};
-use mnemon_table::schema::{FieldOrder, FieldType, Schema, read_as, write_as};
-use mnemon_table::{Object, Table, TableError};
-use mnemon_term::key::{KeyBytes, NumberKey};
-use mnemon_term::{RecordRef, Term, to_int, to_key, to_term};
+use mnemon_table::schema::Schema;
+use mnemon_table::{Catalog, Table, TableError};
+use mnemon_term::{RecordRef, Term, to_record_with_notes, to_term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::encoded::{Encoded, Merger};
-use crate::layout::{decode, key_type, order_of, record_type};
-use crate::shape::{Shape, shape_of};
+use crate::derive_support::DeclaredField;
+use crate::encoded::Encoded;
+use crate::field_info::{FieldInfo, fields_of};
+use crate::keys::Keys;
+use crate::layout::{Layout, Serializer};
+use crate::migration_guard::MigrationGuard;
 
-/// Encodes a key for lookup in the table.
-pub(crate) fn key_bytes<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<KeyBytes, TableError> {
-    Ok(to_key(key, table.kind().keying())?)
-}
-
-/// Returns the row stored under a key.
-#[inline]
-pub(crate) fn row<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<Option<Row>, TableError> {
-    match to_int(key) {
-        // Encoding an integer key in place avoids a copy, which saves a third of the time of a read from a
-        // large table.
-        Some(key) => table.row(&NumberKey::of_int(key, table.kind().keying())),
-        None => table.row(&key_bytes(table, key)?),
-    }
-}
-
-/// Converts a key or value for APIs that take terms.
+/// Converts a value for APIs that take terms.
 #[inline]
 pub(crate) fn term<V: Serialize + ?Sized>(value: &V) -> Result<Term, TableError> {
     Ok(to_term(value)?)
@@ -51,89 +38,102 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
     one.into_iter().chain(bag.into_iter().flat_map(|bag| bag.iter()))
 }
 
-/// Encodes and decodes records for one table handle.
-#[derive(Clone)]
-pub(crate) struct Codec {
-    /// Positions of the type's fields in a record; `None` if they are in declaration order.
-    order: Option<Arc<FieldOrder>>,
-    /// The version of the table's record layout (`shape()`) when the handle was created, or `None` if a
-    /// transformation was running. If the table's current layout version differs, `order` may be outdated, so
-    /// the field order is looked up for each record.
+/// Encodes and decodes records for one table handle and its clones.
+pub(crate) struct Codec<T> {
+    /// Empty for a type without fixed fields, such as `Vec<Term>`. Only its values are validated against the schema's
+    /// record type, because a program may store several types in one table.
+    fields: Arc<[FieldInfo]>,
+    /// The fields with the knowledge of `#[derive(Record)]`, which `fields` has only if the table was opened with `define`.
+    declared_fields: OnceLock<Arc<[FieldInfo]>>,
+    layout: Arc<Layout>,
+    /// The table's `shape()` to which `layout` applies, or `None` if a transformation was running.
     shape: Option<u32>,
-    /// Whether the Rust type has fixed fields, unlike `Vec<Term>`. Values of such a type are not validated
-    /// against the schema's record type, because a program may store several types in one table.
-    is_typed: bool,
-    /// The type of the key field.
-    key: FieldType,
-    /// The number of the table's migrations when the handle was created.
-    migrations: usize,
-    /// The field orders that were last looked up for reading and for writing.
-    recent: Arc<[RecentOrder; 2]>,
+    /// The layouts that were last looked up for the schema of a record, and for the current schema.
+    recent: [RecentLayout; 2],
+    // These functions serve callers that lack the bounds on `T`.
+    serializer: Serializer<T>,
+    lay_out: fn(&Schema, Arc<[FieldInfo]>) -> Result<Layout, TableError>,
+    /// Whether equal values of some field can be stored as different terms.
+    pub(crate) has_synonyms: bool,
+    pub(crate) keys: Keys,
+    pub(crate) guard: MigrationGuard,
 }
 
-type RecentOrder = ArcSwapOption<(Arc<Schema>, Option<Arc<FieldOrder>>)>;
+type RecentLayout = ArcSwapOption<(Arc<Schema>, Arc<Layout>)>;
 
-impl Codec {
+impl<T> Codec<T> {
+    /// The layout for the table's current schema, which the caller has read.
+    pub(crate) fn current_layout(
+        &self,
+        table: &Table,
+        schema: &Arc<Schema>,
+    ) -> Result<Arc<Layout>, TableError> {
+        self.layout_in(table, schema, &self.recent[1])
+    }
+
+    /// The layout for a schema that may be newer or older than the handle.
+    fn layout_in(
+        &self,
+        table: &Table,
+        schema: &Arc<Schema>,
+        recent: &RecentLayout,
+    ) -> Result<Arc<Layout>, TableError> {
+        if let Some((known, layout)) = recent.load().as_deref()
+            && Arc::ptr_eq(known, schema)
+        {
+            return Ok(layout.clone());
+        }
+        self.guard.check_schema(table, schema)?;
+        let layout = Arc::new((self.lay_out)(schema, self.fields.clone())?);
+        recent.store(Some(Arc::new((schema.clone(), layout.clone()))));
+        Ok(layout)
+    }
+
+    /// Whether all fields compare in the standard order of terms.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.fields.iter().all(|field| field.typing.comparison.is_plain() && field.typing.form.is_none())
+    }
+
+    pub(crate) fn key_field(&self) -> Option<&FieldInfo> {
+        self.layout.field_at(0)
+    }
+}
+
+impl<T: DeserializeOwned> Codec<T> {
     /// # Errors
     /// `BadSchema` if the table's records cannot be read as `T`.
-    pub(crate) fn new<T: Serialize + DeserializeOwned>(table: &Table) -> Result<Self, TableError> {
+    pub(crate) fn new(catalog: &Catalog, table: &Table, fields: Arc<[FieldInfo]>) -> Result<Self, TableError>
+    where
+        T: Serialize,
+    {
         // An odd layout version means that a transformation is rewriting the records.
         let shape = Some(table.shape()).filter(|shape| shape % 2 == 0);
         let schema = table.schema();
-        let order = order_of::<T>(&schema).map_err(|misfit| misfit.into_error(schema.name()))?;
-        if schema.record_type().is_none()
-            && let Some(record_type) = record_type::<T>(&schema, order.clone())
-        {
-            schema.set_record_type(Some(record_type));
+        let layout = Arc::new(Layout::new::<T>(&schema, fields.clone())?);
+        if schema.record_type().is_none() && !fields.is_empty() {
+            schema.set_record_type(Some(layout.clone().record_type(type_name::<T>(), Layout::recode::<T>)));
         }
-        let is_typed = !matches!(shape_of::<T>(), Shape::Open);
-        let key = key_type::<T>(order.as_deref());
         Ok(Self {
-            order,
+            has_synonyms: fields.iter().any(|field| field.typing.comparison.collation.has_synonyms()),
+            keys: Keys::new(layout.field_at(0)),
+            guard: MigrationGuard::new(catalog, &schema, !fields.is_empty()),
+            fields,
+            declared_fields: OnceLock::new(),
+            layout,
             shape,
-            is_typed,
-            key,
-            migrations: schema.migrations().len(),
-            recent: Arc::default(),
+            recent: Default::default(),
+            serializer: to_record_with_notes,
+            lay_out: Layout::new::<T>,
         })
     }
 
-    /// Refuses a schema whose records may have another meaning than when the handle was created.
-    pub(crate) fn check_migrations(&self, schema: &Schema) -> Result<(), TableError> {
-        if self.is_typed && self.migrations != schema.migrations().len() {
-            return Err(TableError::BadSchema(format!(
-                "table {:?} was migrated or restored after this program opened it; open it again with its migrations",
-                schema.name()
-            )));
+    /// The fields of a type that derives `Record`.
+    pub(crate) fn declared_fields(&self, declared: &[DeclaredField]) -> &[FieldInfo] {
+        if declared.is_empty() {
+            &self.fields
+        } else {
+            self.declared_fields.get_or_init(|| fields_of::<T>(declared))
         }
-        Ok(())
-    }
-
-    /// The field order for a schema that may be newer or older than the handle.
-    fn order_in<T: DeserializeOwned>(
-        &self,
-        schema: &Arc<Schema>,
-        recent: &RecentOrder,
-    ) -> Result<Option<Arc<FieldOrder>>, TableError> {
-        if let Some((known, order)) = recent.load().as_deref()
-            && Arc::ptr_eq(known, schema)
-        {
-            return Ok(order.clone());
-        }
-        self.check_migrations(schema)?;
-        let order = order_of::<T>(schema).map_err(|misfit| misfit.into_error(schema.name()))?;
-        recent.store(Some(Arc::new((schema.clone(), order.clone()))));
-        Ok(order)
-    }
-
-    /// Checks that `key` has the table's key type. Called only after a miss, so successful reads do not pay
-    /// for it.
-    ///
-    /// # Errors
-    /// `BadKey`.
-    #[inline(never)]
-    pub(crate) fn check_key(&self, table: &Table, key: &Term) -> Result<(), TableError> {
-        table.schema().check_key_of(key, &self.key)
     }
 
     /// Decodes a record that was written at commit clock `version`.
@@ -141,16 +141,11 @@ impl Codec {
     /// # Errors
     /// `Term`, naming the table and key, if the record is not a valid `T`.
     #[inline]
-    pub(crate) fn value<T: DeserializeOwned>(
-        &self,
-        table: &Table,
-        version: u64,
-        record: RecordRef<'_>,
-    ) -> Result<T, TableError> {
+    pub(crate) fn value(&self, table: &Table, version: u64, record: RecordRef<'_>) -> Result<T, TableError> {
         // Check the layout version after reading the record. A new version is published before any record is
         // written in the new layout, so this order cannot miss a change.
         if Some(table.shape()) == self.shape
-            && let Ok(value) = read_as(record, self.order.as_deref())
+            && let Ok(value) = self.layout.read(record, Some(self.serializer))
         {
             return Ok(value);
         }
@@ -159,7 +154,7 @@ impl Codec {
 
     /// Decodes a record using the schema it was written with.
     #[cold]
-    fn decode_with_own_schema<T: DeserializeOwned>(
+    fn decode_with_own_schema(
         &self,
         table: &Table,
         version: u64,
@@ -170,8 +165,8 @@ impl Codec {
         let is_older = record.arity() < schema.arity();
         let extended = is_older.then(|| schema.extend_record(record.to_record()?)).and_then(Result::ok);
         let record = extended.as_ref().map_or(record, |extended| extended.as_ref());
-        let read = match self.order_in::<T>(&schema, &self.recent[0]) {
-            Ok(order) => decode(record, &schema, order.as_deref()),
+        let read = match self.layout_in(table, &schema, &self.recent[0]) {
+            Ok(layout) => layout.read(record, Some(self.serializer)),
             Err(misfit) => Err(mnemon_term::Error::Shape(misfit.to_string())),
         };
         read.map_err(|error| unreadable(table, version, record, &error))
@@ -179,11 +174,7 @@ impl Codec {
 
     /// Decodes the first record of a row.
     #[inline]
-    pub(crate) fn first<T: DeserializeOwned>(
-        &self,
-        table: &Table,
-        row: &Row,
-    ) -> Result<Option<T>, TableError> {
+    pub(crate) fn first(&self, table: &Table, row: &Row) -> Result<Option<T>, TableError> {
         match row.value() {
             // Fast path for all tables except bags. It avoids building the `bodies` iterator, which is larger
             // than the record that it yields.
@@ -196,24 +187,8 @@ impl Codec {
     }
 
     /// Decodes all records of a row.
-    pub(crate) fn all<T: DeserializeOwned>(&self, table: &Table, row: &Row) -> Result<Vec<T>, TableError> {
+    pub(crate) fn all(&self, table: &Table, row: &Row) -> Result<Vec<T>, TableError> {
         bodies(row).map(|body| self.value(table, row.version(), RecordRef::trusted(body))).collect()
-    }
-
-    /// Decodes the results of a query.
-    ///
-    /// # Errors
-    /// Same as [`DecodeErrors::end`].
-    pub(crate) fn values<T: DeserializeOwned>(
-        &self,
-        table: &Table,
-        objects: &[Object],
-    ) -> Result<Vec<T>, TableError> {
-        let mut readable = DecodeErrors::default();
-        let value = |object: &Object| readable.take(self.value(table, object.version(), object.record()));
-        let values = objects.iter().filter_map(value).collect();
-        readable.end(table)?;
-        Ok(values)
     }
 
     /// Encodes a value as a record.
@@ -221,60 +196,27 @@ impl Codec {
     /// # Errors
     /// `BadRecord` if the value cannot be encoded, or if the table's Rust type could not read the result.
     #[inline]
-    pub(crate) fn encode<T>(&self, table: &Table, value: &T) -> Result<Encoded<'_>, TableError>
+    pub(crate) fn encode(&self, table: &Table, value: &T) -> Result<Encoded<'_>, TableError>
     where
-        T: Serialize + DeserializeOwned,
+        T: Serialize,
     {
         let (schema_epoch, shape) = (table.schema_epoch(), table.shape());
-        let order = if Some(shape) == self.shape {
-            Cow::Borrowed(&self.order)
+        let layout = if Some(shape) == self.shape {
+            Cow::Borrowed(&self.layout)
         } else {
-            Cow::Owned(self.order_in::<T>(&table.schema(), &self.recent[1])?)
+            Cow::Owned(self.current_layout(table, &table.schema())?)
         };
-        let record = write_as(value, order.as_deref()).map_err(|cause| bad_record(table, &cause))?;
-        if !self.is_typed {
-            return Ok(Encoded { record: table.schema().admit(record)?, schema_epoch, shape, merger: None });
+        let record = layout.write(value).map_err(|cause| bad_record(table, &cause))?;
+        if self.fields.is_empty() {
+            return Ok(Encoded {
+                record: table.schema().admit(record)?,
+                schema_epoch,
+                shape,
+                layout,
+                recode: None,
+            });
         }
-        let merger = Merger::if_needed::<T>(&record, order);
-        Ok(Encoded { record, schema_epoch, shape, merger })
-    }
-}
-
-/// Tracks decoding errors in a multi-record read, so that one unreadable record does not hide the others.
-#[derive(Default)]
-pub(crate) struct DecodeErrors {
-    any: bool,
-    error: Option<TableError>,
-}
-
-impl DecodeErrors {
-    #[inline]
-    pub(crate) fn take<T>(&mut self, value: Result<T, TableError>) -> Option<T> {
-        match value {
-            Ok(value) => {
-                self.any = true;
-                Some(value)
-            }
-            Err(error) => {
-                self.error.get_or_insert(error);
-                None
-            }
-        }
-    }
-
-    /// Logs a warning if any records were skipped.
-    ///
-    /// # Errors
-    /// The first record's error, if no record could be decoded.
-    pub(crate) fn end(self, table: &Table) -> Result<(), TableError> {
-        match self.error {
-            None => Ok(()),
-            Some(error) if self.any => {
-                table.warn_unreadable(&error);
-                Ok(())
-            }
-            Some(error) => Err(error),
-        }
+        Ok(Encoded { record, schema_epoch, shape, layout, recode: Some(Layout::recode::<T>) })
     }
 }
 

@@ -1,16 +1,18 @@
 //! Samples a table's records to check that they decode as a type. Field names alone do not reveal a changed
 //! field type.
 
+use std::sync::Arc;
+
 use mnemon_table::query::Query;
-use mnemon_table::schema::{FieldOrder, Schema};
-use mnemon_table::{Table, TableError as Error};
-use mnemon_term::RecordRef;
+use mnemon_table::schema::Schema;
+use mnemon_table::{RecordScan, Table, TableError as Error};
+use mnemon_term::{RecordRef, TermRef};
 use serde::de::DeserializeOwned;
 
 use crate::codec::bodies;
-use crate::layout::{decode, order_of};
+use crate::layout::Layout;
 
-/// Number of records sampled.
+/// The number of records sampled, unless none of them fits the type.
 const SAMPLE_SIZE: usize = 8;
 
 /// The result of decoding a table's first records as a type.
@@ -19,6 +21,8 @@ pub(crate) struct DecodeSample {
     /// Number of records that were decoded.
     read: usize,
     refused: usize,
+    /// Whether a record was refused for a variant that a newer program has added.
+    has_new_variant: bool,
     /// The first decoding error.
     error: Option<String>,
 }
@@ -27,11 +31,13 @@ impl DecodeSample {
     /// Samples the table as `T`. The sample is empty if the table cannot currently be read.
     pub(crate) fn of<T: DeserializeOwned>(table: &Table) -> Self {
         let (mut trial, schema) = (Self::default(), table.schema());
-        let (Ok(order), Ok(snapshot)) = (order_of::<T>(&schema), table.snapshot()) else { return trial };
+        let (Ok(layout), Ok(snapshot)) = (Layout::for_reading::<T>(&schema), table.snapshot()) else {
+            return trial;
+        };
         for row in table.pages(&snapshot).map_while(Result::ok).flatten() {
             for body in bodies(&row) {
-                trial.add::<T>(RecordRef::trusted(body), &schema, order.as_deref());
-                if trial.read + trial.refused == SAMPLE_SIZE {
+                trial.add::<T>(RecordRef::trusted(body), &schema, &layout);
+                if trial.read + trial.refused >= SAMPLE_SIZE && !trial.is_misfit() {
                     return trial;
                 }
             }
@@ -43,32 +49,29 @@ impl DecodeSample {
     ///
     /// # Errors
     /// The errors of a remote read.
-    pub(crate) async fn anywhere<T: DeserializeOwned>(table: &Table) -> Result<Self, Error> {
+    pub(crate) async fn anywhere<T: DeserializeOwned>(table: &Arc<Table>) -> Result<Self, Error> {
         if !table.is_remote() {
             return Ok(Self::of::<T>(table));
         }
-        let objects = table.select(&Query::all().limit(SAMPLE_SIZE)).await?;
-        let (mut trial, schema) = (Self::default(), table.schema());
-        if let Ok(order) = order_of::<T>(&schema) {
-            for object in &objects {
-                trial.add::<T>(object.record(), &schema, order.as_deref());
-            }
+        let mut page = Some(table.select(&Query::all().limit(SAMPLE_SIZE)).await?);
+        let (mut trial, schema, mut scan) =
+            (Self::default(), Arc::clone(&table.schema()), RecordScan::new(table.clone()));
+        let Ok(layout) = Layout::for_reading::<T>(&schema) else { return Ok(trial) };
+        while let Some(objects) = page {
+            objects.iter().for_each(|object| trial.add::<T>(object.record(), &schema, &layout));
+            page = if trial.is_misfit() { scan.next_page().await? } else { None };
         }
         Ok(trial)
     }
 
-    fn add<T: DeserializeOwned>(
-        &mut self,
-        record: RecordRef<'_>,
-        schema: &Schema,
-        order: Option<&FieldOrder>,
-    ) {
-        match decode::<T>(record, schema, order) {
-            Ok(_) => self.read += 1,
-            Err(error) => {
-                self.refused += 1;
-                self.error.get_or_insert_with(|| schema.explain(&error));
-            }
+    fn add<T: DeserializeOwned>(&mut self, record: RecordRef<'_>, schema: &Schema, layout: &Layout) {
+        let Err(error) = layout.read::<T>(record, None) else { return self.read += 1 };
+        self.refused += 1;
+        self.error.get_or_insert_with(|| schema.explain(&error));
+        // A string is not a new variant, but the field's former type.
+        if let mnemon_term::Error::Attribute { index, source } = error {
+            self.has_new_variant |= matches!(*source, mnemon_term::Error::UnknownVariant(_))
+                && !matches!(record.get(index), Some(TermRef::Binary(_)));
         }
     }
 
@@ -82,15 +85,20 @@ impl DecodeSample {
         self.read == 0 && self.refused > 0
     }
 
-    /// Rejects the type if several records were sampled and none was decoded. A single failure may just be a
-    /// bad record.
+    /// A single failure may just be a bad record.
+    fn is_misfit(&self) -> bool {
+        self.read == 0 && self.refused > 1 && !self.has_new_variant
+    }
+
+    /// Rejects the type if the table has several records, and all are of another type.
     ///
     /// # Errors
     /// `BadSchema`.
     pub(crate) fn check(self, table: &str) -> Result<(), Error> {
-        match self.error {
-            Some(error) if self.read == 0 && self.refused > 1 => Err(Error::BadSchema(format!(
-                "the records of table {table:?} cannot be read as this type: {error}; rewrite them with `transform_table`"
+        match &self.error {
+            Some(error) if self.is_misfit() => Err(Error::BadSchema(format!(
+                "the records of table {table:?} cannot be read as this type: {error}; rewrite them with a `migration` or \
+                 `transform_table`"
             ))),
             _ => Ok(()),
         }

@@ -4,12 +4,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::When;
-use mnemon_table::schema::{FieldOrder, keep_unknown_fields};
 use mnemon_table::{Object, Prepared, TableError, TableVersion};
 use mnemon_term::fields::{has_maps, may_drop_fields};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+
+use crate::layout::{Layout, Recode, keep_unknown_fields};
 
 /// An encoded value.
 pub(crate) struct Encoded<'c> {
@@ -17,52 +16,27 @@ pub(crate) struct Encoded<'c> {
     pub(crate) schema_epoch: u64,
     /// The table's layout version before the value was encoded.
     pub(crate) shape: u32,
-    /// Set if the record that this one replaces may have fields that the type does not know.
-    pub(crate) merger: Option<Merger<'c>>,
-}
-
-/// Adds the unknown fields of a stored record to its replacement.
-pub(crate) struct Merger<'c> {
     /// Usually borrowed from the codec, because writers would contend for the reference count.
-    order: Cow<'c, Option<Arc<FieldOrder>>>,
-    merge: fn(RecordRef<'_>, Record, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
-}
-
-impl<'c> Merger<'c> {
-    /// Returns `None` if an encoded `T` has no place for unknown fields.
-    #[inline]
-    pub(crate) fn if_needed<T>(record: &Record, order: Cow<'c, Option<Arc<FieldOrder>>>) -> Option<Self>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        let is_needed = has_unknown(order.as_deref()) || has_maps(record.as_ref());
-        is_needed.then_some(Self { order, merge: keep_unknown_fields::<T> })
-    }
-
-    /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
-    pub(crate) fn condition(&self, table: &TableVersion) -> Option<When> {
-        if !self.has_unknown_attributes() {
-            return table.can_check_fields().then_some(When::KeepsFields);
-        }
-        self.order
-            .as_deref()?
-            .unknown_tail()
-            .filter(|_| table.can_keep_attributes())
-            .map(When::KeepsAttributes)
-    }
-
-    /// Whether the type lacks whole attributes, and not just possibly some nested fields.
-    fn has_unknown_attributes(&self) -> bool {
-        has_unknown(self.order.as_deref())
-    }
-}
-
-#[inline]
-fn has_unknown(order: Option<&FieldOrder>) -> bool {
-    order.is_some_and(|order| order.unknown().next().is_some())
+    pub(crate) layout: Cow<'c, Arc<Layout>>,
+    /// `None` for a type without fixed fields, such as `Vec<Term>`.
+    pub(crate) recode: Option<Recode>,
 }
 
 impl Encoded<'_> {
+    /// Whether the record that this one replaces may have fields that the type does not know.
+    #[inline]
+    pub(crate) fn needs_merge(&self) -> bool {
+        self.recode.is_some() && (self.layout.has_unknown() || has_maps(self.record.as_ref()))
+    }
+
+    /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
+    pub(crate) fn merge_condition(&self, table: &TableVersion) -> Option<When> {
+        if !self.layout.has_unknown() {
+            return table.can_check_fields().then_some(When::KeepsFields);
+        }
+        self.layout.unknown_tail().filter(|_| table.can_keep_attributes()).map(When::KeepsAttributes)
+    }
+
     #[inline]
     pub(crate) fn prepared(&self) -> Prepared<RecordRef<'_>> {
         Prepared::new(self.schema_epoch, self.record.as_ref())
@@ -74,13 +48,13 @@ impl Encoded<'_> {
 
     /// Returns the record with the unknown fields of `stored`.
     pub(crate) fn merged_with(&self, stored: Option<&Object>) -> Result<Record, TableError> {
-        let Some((merger, stored)) = self.merger.as_ref().zip(stored) else { return Ok(self.record.clone()) };
-        Ok((merger.merge)(stored.record(), self.record.clone(), merger.order.as_deref())?)
+        let Some((recode, stored)) = self.recode.zip(stored) else { return Ok(self.record.clone()) };
+        Ok(keep_unknown_fields(stored.record(), self.record.clone(), &self.layout, recode)?)
     }
 
     /// Adds the unknown fields of `stored` to the record.
     pub(crate) fn merge(&mut self, stored: Option<&Object>) -> Result<(), TableError> {
-        if self.merger.as_ref().is_some_and(Merger::has_unknown_attributes)
+        if self.layout.has_unknown()
             || stored.is_some_and(|stored| may_drop_fields(stored.record(), self.record.as_ref()))
         {
             self.record = self.merged_with(stored)?;
@@ -88,8 +62,28 @@ impl Encoded<'_> {
         Ok(())
     }
 
-    /// Whether a stored record equals this one, apart from unknown fields.
-    pub(crate) fn matches(&self, stored: &Object) -> bool {
-        self.merged_with(Some(stored)).is_ok_and(|merged| merged.as_bytes() == stored.record().as_bytes())
+    /// Whether an equal value may be stored with other bytes.
+    pub(crate) fn has_synonyms(&self) -> bool {
+        let mut comparisons = self.layout.placed_fields().map(|(_, field)| (field, &field.typing.comparison));
+        self.needs_merge()
+            || self.layout.has_omitted_fields()
+            || comparisons
+                .any(|(field, of)| field.is_irregular || of.decoded.is_some() || of.collation.has_synonyms())
+    }
+
+    /// Finds a record with an equal value, apart from unknown fields. It prefers one with the same bytes.
+    pub(crate) fn find_in<'o>(&self, stored: &'o [Object]) -> Option<&'o Object> {
+        let is_equal = |object: &&Object| {
+            let Some(Ok(other)) = self.recode.map(|recode| recode(&self.layout, object.record())) else {
+                return false;
+            };
+            (0..).zip(self.record.as_ref()).zip(other.as_ref()).all(|((place, one), other)| {
+                let comparison = self.layout.field_at(place).map(|field| &field.typing.comparison);
+                one.exact_eq(other)
+                    || comparison.is_some_and(|of| !of.is_plain() && of.compare(one, other).is_eq())
+            })
+        };
+        let is_identical = |object: &&Object| object.record().as_bytes() == self.record.as_bytes();
+        stored.iter().find(is_identical).or_else(|| stored.iter().find(is_equal))
     }
 }

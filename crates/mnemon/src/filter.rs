@@ -1,22 +1,44 @@
 //! Conditions whose fields and values the compiler checks.
 
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
+use mnemon_table::join::StoredForm;
 use mnemon_table::query::{Condition, Query, Test};
+use mnemon_term::{Term, TermRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::layout::attribute_of;
+use crate::derive_support::DeclaredField;
 use crate::{Error, Table, codec};
 
 /// A field of type `V` in records of type `R`. See [`TypedRecord`](crate::TypedRecord).
 ///
-/// Values are compared in their stored form: numbers by value, strings by bytes, and enum variants by name. An operand
-/// is serialized as its type defines, so a field with `#[serde(with)]` needs [`Table::test`] instead.
+/// Values compare as they do in Rust, with two exceptions:
+///
+/// - `lt`, `le`, `gt` and `ge` never match `None`.
+/// - Serde cannot see a handwritten `Ord`, so structs and enums compare as if it were derived. Mark the field with
+///   `#[custom_ord]` to compare decoded values instead. Its conditions then use no index.
 pub struct Field<R, V> {
-    pub(crate) position: usize,
+    pub(crate) id: FieldId,
     types: PhantomData<fn(R, V)>,
+}
+
+/// A [`Field`] without its types.
+#[derive(Clone, Copy)]
+pub(crate) struct FieldId {
+    /// The field's position among the stored ones.
+    pub(crate) index: usize,
+    /// All fields of the record type.
+    pub(crate) declared: &'static [DeclaredField],
+}
+
+impl fmt::Debug for FieldId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.index.fmt(f)
+    }
 }
 
 /// A value that can be compared with a field of type `V`.
@@ -36,7 +58,7 @@ pub struct Filter<R>(Clause, PhantomData<fn(R)>);
 #[derive(Clone, Debug)]
 enum Clause {
     /// Holds an error if the operand cannot be encoded.
-    On(usize, Result<Test, Error>),
+    On(FieldId, Result<Test, Error>),
     And(Vec<Clause>),
     Or(Vec<Clause>),
     Not(Box<Clause>),
@@ -46,7 +68,13 @@ impl<R, V> Field<R, V> {
     #[doc(hidden)]
     #[must_use]
     pub const fn at(position: usize) -> Self {
-        Self { position, types: PhantomData }
+        Self::declared(position, &[])
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn declared(index: usize, declared: &'static [DeclaredField]) -> Self {
+        Self { id: FieldId { index, declared }, types: PhantomData }
     }
 
     /// The field is equal to `value`.
@@ -93,12 +121,19 @@ impl<R, V> Field<R, V> {
     }
 
     fn test(self, test: Result<Test, Error>) -> Filter<R> {
-        Filter(Clause::On(self.position, test), PhantomData)
+        Filter(Clause::On(self.id, test), PhantomData)
     }
 
     /// `None` is stored as an atom, which would sort after all numbers and before all strings.
     fn compare(self, test: Result<Test, Error>) -> Filter<R> {
-        self.test(test).and(self.test(Ok(Test::Exists(true))))
+        let is_some = self.test(Ok(Test::Exists(true)));
+        match test {
+            Ok(Test::Gt(operand) | Test::Ge(operand)) if operand.is_nil() => is_some,
+            Ok(Test::Lt(operand) | Test::Le(operand)) if operand.is_nil() => {
+                self.test(Ok(Test::In(Vec::new())))
+            }
+            test => self.test(test).and(is_some),
+        }
     }
 }
 
@@ -130,16 +165,63 @@ impl<R> Filter<R> {
     where
         R: Serialize + DeserializeOwned,
     {
-        let schema = table.schema();
-        Query::new(self.0.bind(&|position, test| table.test(attribute_of::<R>(&schema, position)?, test))?)
+        let (schema, mut comparisons) = (table.schema(), BTreeMap::new());
+        let condition = self.0.bind(&mut |field, mut test| {
+            let (place, field) = table.field(&schema, field)?;
+            if let Some(form) = field.typing.form {
+                let Some(converted) = in_stored_form(test, form) else { return Ok(Condition::all()) };
+                test = converted;
+            }
+            let comparison = comparisons.entry(place).or_insert_with(|| field.comparison_in(&schema, place));
+            if let Some(decoded) = &mut comparison.decoded {
+                decoded.decides_equality |=
+                    test.operands_mut().iter().any(|value| field.hides_synonyms_of(value.view()));
+            }
+            Ok(Condition::named(place, test, schema.attributes()[usize::from(place)].name()))
+        })?;
+        Query::new(condition)?.compared_by(&schema, |place| comparisons.get(&place).cloned())
     }
 }
 
+/// Converts the operands of a test to a field's form, which may have less precision. Returns `None` if all values pass.
+fn in_stored_form(test: Test, form: StoredForm) -> Option<Test> {
+    let round = |value: Term| form.round(value.view()).unwrap_or((value, Ordering::Equal));
+    let exact = |value| Some(round(value)).filter(|(_, rounding)| rounding.is_eq()).map(|(value, _)| value);
+    // Chooses the test for an operand that was rounded down, is exact, or was rounded up.
+    let bound = |value, [down, same, up]: [fn(Term) -> Test; 3]| match round(value) {
+        (value, Ordering::Less) => down(value),
+        (value, Ordering::Equal) => same(value),
+        (value, Ordering::Greater) => up(value),
+    };
+    Some(match test {
+        Test::Eq(value) => Test::In(exact(value).into_iter().collect()),
+        Test::In(values) => Test::In(values.into_iter().filter_map(exact).collect()),
+        Test::Ne(value) => Test::Ne(exact(value)?),
+        Test::Lt(value) => bound(value, [Test::Le, Test::Lt, Test::Lt]),
+        Test::Le(value) => bound(value, [Test::Le, Test::Le, Test::Lt]),
+        Test::Gt(value) => bound(value, [Test::Gt, Test::Gt, Test::Ge]),
+        Test::Ge(value) => bound(value, [Test::Gt, Test::Ge, Test::Ge]),
+        Test::Exists(is_some)
+            if let Some(none) = (form.store)(TermRef::NIL).filter(|none| !none.is_nil()) =>
+        {
+            if is_some {
+                Test::Ne(none)
+            } else {
+                Test::Eq(none)
+            }
+        }
+        other => other,
+    })
+}
+
 impl Clause {
-    fn bind(&self, on: &dyn Fn(usize, Test) -> Result<Condition, Error>) -> Result<Condition, Error> {
-        let all = |parts: &[Self]| parts.iter().map(|part| part.bind(on)).collect::<Result<_, _>>();
+    fn bind(
+        &self,
+        on: &mut dyn FnMut(FieldId, Test) -> Result<Condition, Error>,
+    ) -> Result<Condition, Error> {
+        let mut all = |parts: &[Self]| parts.iter().map(|part| part.bind(on)).collect::<Result<_, _>>();
         match self {
-            Self::On(position, test) => on(*position, test.clone()?),
+            Self::On(field, test) => on(*field, test.clone()?),
             Self::And(parts) => all(parts).map(Condition::And),
             Self::Or(parts) => all(parts).map(Condition::Or),
             Self::Not(part) => Ok(Condition::Not(Box::new(part.bind(on)?))),
@@ -177,6 +259,6 @@ impl<R, V> Copy for Field<R, V> {}
 
 impl<R, V> fmt::Debug for Field<R, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Field").field(&self.position).finish()
+        f.debug_tuple("Field").field(&self.id).finish()
     }
 }

@@ -37,12 +37,14 @@ pub use columns::{
 pub use mnemon_table::join::{DEFAULT_MAX_BYTES, Method, Step};
 pub use tuples::{At, Columns, Holds};
 
+use std::sync::Arc;
+
 use futures_util::{Stream, TryStreamExt as _, stream};
-use mnemon_table::join::{Cursor, Input, Join as Definition, Row, SortKey};
+use mnemon_table::join::{AttributeRef, Cursor, Input, Join as Definition, Row, SortKey, Typing};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::layout::attribute_of;
+use crate::migration_guard::MigrationGuard;
 use crate::{Error, Field, Filter, Table, Transaction, spans};
 
 /// An inner join of the tuple of tables `T`, whose rows are values of `O`. It can be run any number of times.
@@ -55,6 +57,8 @@ use crate::{Error, Field, Filter, Table, Transaction, spans};
 #[must_use]
 pub struct Join<T, O> {
     tables: T,
+    /// One for each table.
+    guards: Vec<MigrationGuard>,
     /// Holds the first error of a builder method.
     definition: Result<Definition, Error>,
     decode: fn(&T, Row<'_>) -> Result<O, Error>,
@@ -74,6 +78,7 @@ impl<A: DeserializeOwned> Table<A> {
     ) -> Pairs<A, B> {
         let pairs: Pairs<A, B> = Join {
             tables: (self.clone(), other.clone()),
+            guards: vec![self.guard().clone()],
             definition: Ok(Definition::new(self.untyped().clone())),
             decode: |tables, row| Ok((record(&tables.0, row, 0)?, record(&tables.1, row, 1)?)),
         };
@@ -104,13 +109,13 @@ impl<T, O> Join<T, O> {
     }
 
     /// Returns a tuple of up to eight columns instead of records. If some are aggregates, rows are grouped by the
-    /// remaining ones. A column is decoded as its type defines, without a field's `#[serde(with)]`.
+    /// remaining ones.
     pub fn select<C: Columns<T, I>, I>(self, columns: C) -> Join<T, C::Values> {
-        let Self { tables, definition, .. } = self.change(|join, tables| {
+        let Self { tables, guards, definition, .. } = self.change(|join, tables| {
             join.columns = columns.expressions(tables)?;
             Ok(())
         });
-        Join { tables, definition, decode: |_, row| C::decode(row) }
+        Join { tables, guards, definition, decode: |_, row| C::decode(row) }
     }
 
     /// Adds an ascending sort key. With aggregates, it must be one of the selected columns.
@@ -178,7 +183,11 @@ impl<T, O> Join<T, O> {
 
     /// Appends the next page to `rows`. Returns `false` at the end.
     async fn read_page(&self, cursor: &mut Cursor, rows: &mut Vec<O>) -> Result<bool, Error> {
-        let Some(page) = spans::slow("join", None, cursor.next_page()).await? else { return Ok(false) };
+        let page = spans::slow("join", None, cursor.next_page()).await;
+        for (input, guard) in self.definition.iter().flat_map(|join| &join.inputs).zip(&self.guards) {
+            guard.check(&input.table)?;
+        }
+        let Some(page) = page? else { return Ok(false) };
         for row in page.rows() {
             rows.push((self.decode)(&self.tables, row)?);
         }
@@ -193,14 +202,15 @@ impl<T, O> Join<T, O> {
     }
 
     fn with_input<R: DeserializeOwned, W, I>(
-        self,
+        mut self,
         table: &Table<R>,
         left: impl FieldOf<T, I>,
         right: Field<R, W>,
     ) -> Self {
+        self.guards.push(table.guard().clone());
         self.change(|join, tables| {
             let mut input = Input::new(table.untyped().clone());
-            input.on.push((name_of(table, right)?, left.attribute(tables)?));
+            input.on.push((attribute_of(table, right, join.inputs.len())?, left.attribute(tables)?));
             join.inputs.push(input);
             // The new join returns records.
             join.columns.clear();
@@ -220,7 +230,12 @@ impl<T, O> Join<T, O> {
 
 impl<T: Clone, O> Clone for Join<T, O> {
     fn clone(&self) -> Self {
-        Self { tables: self.tables.clone(), definition: self.definition.clone(), decode: self.decode }
+        Self {
+            tables: self.tables.clone(),
+            guards: self.guards.clone(),
+            definition: self.definition.clone(),
+            decode: self.decode,
+        }
     }
 }
 
@@ -235,11 +250,20 @@ impl Transaction {
 }
 
 fn record<R: DeserializeOwned>(table: &Table<R>, row: Row<'_>, input: usize) -> Result<R, Error> {
-    let object = row.record(input);
-    table.value(object.version(), object.record())
+    table.decode(row.record(input))
 }
 
-fn name_of<R: DeserializeOwned, V>(table: &Table<R>, field: Field<R, V>) -> Result<String, Error> {
-    let schema = table.untyped().schema();
-    attribute_of::<R>(&schema, field.position).map(str::to_owned)
+fn attribute_of<R: DeserializeOwned, V>(
+    table: &Table<R>,
+    field: Field<R, V>,
+    input: usize,
+) -> Result<AttributeRef, Error> {
+    let schema = table.schema();
+    let (place, field) = table.field(&schema, field.id)?;
+    let typing = Typing { comparison: field.comparison_in(&schema, place), form: field.typing.form };
+    Ok(AttributeRef {
+        input,
+        name: schema.attributes()[usize::from(place)].name().to_owned(),
+        typing: Some(Arc::new(typing)),
+    })
 }

@@ -177,17 +177,26 @@ mod budget;
 pub mod cluster;
 mod codec;
 mod decode_sample;
+#[doc(hidden)]
+pub mod derive_support;
 mod encoded;
+mod field_info;
 mod filter;
+mod find;
 pub mod join;
+mod keys;
 mod layout;
 mod locks;
+mod migration_guard;
 mod node;
 mod range;
+mod search;
 #[cfg(feature = "tower-sessions")]
 mod sessions;
 mod shape;
+mod skipping;
 mod spans;
+mod streams;
 mod table;
 mod table_wait;
 #[cfg(feature = "replication")]
@@ -203,6 +212,7 @@ pub mod erlang {
 }
 
 pub use filter::{Field, Filter, Operand};
+pub use find::{Cursor, Find, Page};
 pub use locks::{Lock, Locks};
 /// Backup files: the types used by [`Node::backup`] and [`Node::restore`], and functions to traverse,
 /// rewrite, export and import backups.

@@ -3,11 +3,13 @@
 //! A held lock is a record with a time to live. Tokens come from a fixed number of counters in the same table, so a
 //! released lock leaves nothing behind.
 
+mod election;
+
 use std::pin::pin;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::sleep;
 
 use crate::{Durability, Error, Node, OnDifference, Storage, Table, Transaction};
 
@@ -63,8 +65,6 @@ pub struct Lock {
     name: String,
     token: u64,
     lease: Duration,
-    /// A time before the start of the current lease.
-    renewed: Instant,
 }
 
 impl Node {
@@ -92,19 +92,23 @@ impl Locks {
     /// # Errors
     /// Same as [`Node::transaction`]. After [`Error::OutcomeUnknown`], the lock may be blocked for one lease.
     pub async fn try_acquire(&self, name: &str, lease: Duration) -> Result<Option<Lock>, Error> {
-        let (key, renewed) = (&Key::Lock(name.to_owned()), Instant::now());
-        let counter = &Key::Counter(name.bytes().fold(0, u8::wrapping_add) % COUNTERS);
-        let acquire = |transaction: Transaction| async move {
-            if transaction.read(&self.table, key).await?.is_some() {
-                return Ok::<_, Error>(None);
-            }
-            let token = transaction.read(&self.table, counter).await?.map_or(0, |last| last.token) + 1;
-            transaction.write(&self.table, &Entry { name: counter.clone(), token }).await?;
-            transaction.write_with_ttl(&self.table, &Entry { name: key.clone(), token }, lease).await?;
-            Ok(Some(token))
-        };
-        let token = self.node.transaction(acquire).await?;
-        Ok(token.map(|token| Lock { locks: self.clone(), name: name.to_owned(), token, lease, renewed }))
+        self.node.transaction(|transaction| async move { self.take(&transaction, name, lease).await }).await
+    }
+
+    async fn take(
+        &self,
+        transaction: &Transaction,
+        name: &str,
+        lease: Duration,
+    ) -> Result<Option<Lock>, Error> {
+        let counter = Key::Counter(name.bytes().fold(0, u8::wrapping_add) % COUNTERS);
+        if transaction.read(&self.table, name).await?.is_some() {
+            return Ok(None);
+        }
+        let token = transaction.read(&self.table, &counter).await?.map_or(0, |last| last.token) + 1;
+        let lock = Lock { locks: self.clone(), name: name.to_owned(), token, lease };
+        transaction.write(&self.table, &Entry { name: counter, token }).await?;
+        transaction.write_with_ttl(&self.table, &lock.entry(), lease).await.map(|()| Some(lock))
     }
 
     /// Waits until a lock is free, and takes it. Waiters check every 50 ms, and are served in no particular order.
@@ -122,47 +126,6 @@ impl Locks {
         });
         self.table.traced("acquire", work).await
     }
-
-    /// Elects one leader among all callers, and runs its `work` with the lock's token. The lease is renewed in the
-    /// meantime. If that fails, the future of `work` is dropped before the lease ends, and this caller becomes a
-    /// candidate again. Once `work` completes, the lock is released and its result is returned.
-    ///
-    /// # Errors
-    /// The permanent errors of [`acquire`](Self::acquire). The loss of a quorum only delays the election.
-    /// [`Error::Unsupported`] for a lease below 100 ms.
-    #[doc(alias = "elect")]
-    #[doc(alias = "singleton")]
-    pub async fn lead<W: Future>(
-        &self,
-        name: &str,
-        lease: Duration,
-        mut work: impl FnMut(u64) -> W,
-    ) -> Result<W::Output, Error> {
-        if lease < 2 * POLL_INTERVAL {
-            let cause = "a leader's lease must last at least 100 ms, so that it can be renewed";
-            return Err(Error::Unsupported { table: self.table.name(), cause });
-        }
-        loop {
-            let mut lock = match self.acquire(name, lease).await {
-                Err(error) if error.is_retryable() || matches!(error, Error::OutcomeUnknown(_)) => {
-                    sleep(POLL_INTERVAL).await;
-                    continue;
-                }
-                acquired => acquired?,
-            };
-            let token = lock.token;
-            let done = tokio::select! {
-                biased;
-                () = lock.keep_renewing() => None,
-                done = async { work(token).await } => Some(done),
-            };
-            // If this fails, the lease expires.
-            drop(lock.release().await);
-            if let Some(done) = done {
-                return Ok(done);
-            }
-        }
-    }
 }
 
 impl Lock {
@@ -177,19 +140,16 @@ impl Lock {
     /// # Errors
     /// Same as [`Node::transaction`].
     pub async fn renew(&mut self) -> Result<bool, Error> {
-        let (Locks { node, table }, own, lease, began) =
-            (&self.locks, &self.entry(), self.lease, Instant::now());
-        let renew = |transaction: Transaction| async move {
-            if transaction.read(table, &own.name).await?.is_none_or(|held| held.token != own.token) {
-                return Ok(false);
-            }
-            transaction.write_with_ttl(table, own, lease).await.map(|()| true)
-        };
-        let is_held = node.transaction(renew).await?;
-        if is_held {
-            self.renewed = began;
+        let lock = &*self;
+        lock.locks.node.transaction(|transaction| async move { lock.renew_in(&transaction).await }).await
+    }
+
+    async fn renew_in(&self, transaction: &Transaction) -> Result<bool, Error> {
+        let table = &self.locks.table;
+        if transaction.read(table, &self.name).await?.is_none_or(|held| held.token != self.token) {
+            return Ok(false);
         }
-        Ok(is_held)
+        transaction.write_with_ttl(table, &self.entry(), self.lease).await.map(|()| true)
     }
 
     /// Releases the lock. Returns `false` if its lease has already expired.
@@ -202,30 +162,5 @@ impl Lock {
 
     fn entry(&self) -> Entry {
         Entry { name: Key::Lock(self.name.clone()), token: self.token }
-    }
-
-    /// Returns when the lease is lost or about to expire.
-    async fn keep_renewing(&mut self) {
-        // The limit keeps the deadlines from overflowing.
-        let lease = self.lease.min(Duration::from_hours(24));
-        loop {
-            // The margin covers differences between the nodes' clocks.
-            let until = self.renewed + lease * 9 / 10;
-            if Instant::now() >= until {
-                return;
-            }
-            let renewal = async {
-                sleep_until(self.renewed + lease / 3).await;
-                loop {
-                    match self.renew().await {
-                        Ok(is_held) => return is_held,
-                        Err(_) => sleep(POLL_INTERVAL).await,
-                    }
-                }
-            };
-            if timeout_at(until, renewal).await != Ok(true) {
-                return;
-            }
-        }
     }
 }

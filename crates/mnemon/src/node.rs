@@ -8,12 +8,12 @@ mod lifecycle;
 #[cfg(feature = "replication")]
 mod membership;
 mod servers;
+mod transactions;
 pub(crate) mod transform;
 
 pub use builder::NodeBuilder;
 pub use lifecycle::NotReady;
 
-use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use futures_util::future::{BoxFuture, Shared};
 use mnemon_distribution::Cluster;
 use mnemon_otp::System;
 use mnemon_table::schema::{AccessMode, Placement, Schema};
-use mnemon_table::{Catalog, TableChange, TableError as Error, TransactionOptions};
+use mnemon_table::{Catalog, TableChange, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot, watch};
 
 use crate::decode_sample::DecodeSample;
+use crate::field_info::fields_of;
 use crate::layout::{fits, with_fields};
-use crate::table::{Table, TableBuilder, create};
-use crate::transaction::Transaction;
-use crate::{budget, spans};
+use crate::spans;
+use crate::table::{Table, TableBuilder, collated, create};
 use servers::Addresses;
 
 /// A Mnemon instance running inside this program. Cheap to clone; all clones refer to the same node.
@@ -73,6 +73,10 @@ struct Running {
     runtime: Option<Handle>,
     /// Taken by the first caller of `shutdown`. Later callers wait on the lock until shutdown completes.
     node: Mutex<Option<mnemon_node::Node>>,
+    /// Set at shutdown. Each caller of `lead` holds a receiver until it has released its lock.
+    is_stopping: watch::Sender<bool>,
+    /// See [`lifecycle::watch_runtime`].
+    _runtime_watch: Option<oneshot::Sender<()>>,
 }
 
 impl Running {
@@ -91,6 +95,8 @@ impl Running {
             failure: node.failed().boxed().shared(),
             runtime: Handle::try_current().ok(),
             node: Mutex::new(None),
+            is_stopping: watch::Sender::new(false),
+            _runtime_watch: None,
         }
     }
 }
@@ -111,7 +117,12 @@ impl Node {
 
     pub(crate) fn new(node: mnemon_node::Node, is_for_development: bool) -> Self {
         let running = Running::of(&node);
-        Self(Arc::new(Running { node: Mutex::new(Some(node)), is_for_development, ..running }))
+        Self(Arc::new(Running {
+            _runtime_watch: Some(lifecycle::watch_runtime(node.lifecycle())),
+            node: Mutex::new(Some(node)),
+            is_for_development,
+            ..running
+        }))
     }
 
     /// The node's name.
@@ -221,7 +232,9 @@ impl Node {
         T: Serialize + DeserializeOwned,
     {
         fits::<T>(&schema)?;
-        Table::created(&self.0.catalog, create(&self.0.catalog, with_fields::<T>(schema)?).await?)
+        let (catalog, fields) = (&self.0.catalog, fields_of::<T>(&[]));
+        let schema = collated::<T>(catalog, with_fields::<T>(schema)?, &fields).await?;
+        Table::created(catalog, create(catalog, schema).await?, fields)
     }
 
     /// Opens an existing table as a table of `T`s. Fields are matched to attributes by name.
@@ -244,11 +257,12 @@ impl Node {
             let cause = "the databases db0…db15 hold strings and hashes, not records; use `create_table` to create a table for records";
             return Err(Error::Unsupported { table: name.to_owned(), cause });
         }
+        fits::<T>(&table.schema())?;
         if table.schema().knows_fields() {
             DecodeSample::of::<T>(&table).check(name)?;
         }
         let _runtime = self.0.runtime.as_ref().map(Handle::enter);
-        Table::of(&self.0.catalog, table)
+        Table::of(&self.0.catalog, table, fields_of::<T>(&[]))
     }
 
     /// Waits until the given tables are loaded, like Mnesia's `wait_for_tables`. Use it on a node that
@@ -376,107 +390,6 @@ impl Node {
             self.0.catalog.partition_table(table, partitions, copies, None),
         )
         .await
-    }
-
-    /// Runs `body` as a transaction over local tables, or over any strong replicated and partitioned tables. Its
-    /// reads see a consistent state. Its writes are applied atomically, and only if everything it read is unchanged.
-    ///
-    /// `body` may run more than once: after a conflict it is retried, for up to 5 seconds from the first
-    /// conflict. It should therefore be fast and have no side effects that must happen only once. The first
-    /// attempt holds no locks, but later ones may make other writers wait. If `body` returns an error, which can be
-    /// of any type that converts from [`Error`], the transaction is aborted and that error is returned.
-    ///
-    /// An `async` closure borrows the tables it uses. To pass the future to `tokio::spawn`, move clones of
-    /// the node and tables into it; both are cheap to clone.
-    ///
-    /// # Errors
-    /// Any error returned by `body`; [`Error::Aborted`] after 5 seconds of conflicts. See also
-    /// [`Transaction`].
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use mnemon::Node;
-    ///
-    /// enum TransferError { Poor, Store(mnemon::Error) }
-    /// impl From<mnemon::Error> for TransferError {
-    ///     fn from(error: mnemon::Error) -> Self { Self::Store(error) }
-    /// }
-    ///
-    /// let node = Node::builder().start().await?;
-    /// let accounts = node.create_table::<(String, u64)>("accounts").await?;
-    /// accounts.write(&("ada".into(), 30)).await?;
-    /// accounts.write(&("bob".into(), 0)).await?;
-    ///
-    /// let transfer = async |amount: u64| {
-    ///     node.transaction(async |tx| {
-    ///         let (_, ada) = tx.read(&accounts, "ada").await?.unwrap_or_default();
-    ///         let (_, bob) = tx.read(&accounts, "bob").await?.unwrap_or_default();
-    ///         let rest = ada.checked_sub(amount).ok_or(TransferError::Poor)?;
-    ///         tx.write(&accounts, &("ada".into(), rest)).await?;
-    ///         tx.write(&accounts, &("bob".into(), bob + amount)).await?;
-    ///         Ok(())
-    ///     })
-    ///     .await
-    /// };
-    /// assert!(transfer(20).await.is_ok());
-    /// assert!(matches!(transfer(20).await, Err(TransferError::Poor)));
-    /// assert_eq!(accounts.read("bob").await?, Some(("bob".into(), 20)));
-    /// # Ok(()) }
-    /// ```
-    pub async fn transaction<T, E, F, A>(&self, body: F) -> Result<T, E>
-    where
-        F: Fn(Transaction) -> A,
-        A: Future<Output = Result<T, E>>,
-        E: From<Error>,
-    {
-        self.transaction_with(TransactionOptions::default(), body).await
-    }
-
-    /// Like [`transaction`](Self::transaction), but with a custom deadline or in read-only mode. A read-only
-    /// transaction runs on a snapshot, and may read any number of rows until its deadline. It runs once, unless it
-    /// uses several partitions or replication groups.
-    ///
-    /// # Errors
-    /// Same as `transaction`.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let node = mnemon::Node::builder().start().await?;
-    /// # let accounts = node.create_table::<(String, u64)>("accounts").await?;
-    /// use mnemon::TransactionOptions;
-    ///
-    /// let options = TransactionOptions { read_only: true, ..Default::default() };
-    /// let total = node
-    ///     .transaction_with(options, async |tx| tx.fold(&accounts, 0, |sum, (_, amount)| sum + amount).await)
-    ///     .await?;
-    /// assert_eq!(total, 0);
-    /// # Ok(()) }
-    /// ```
-    pub async fn transaction_with<T, E, F, A>(&self, options: TransactionOptions, body: F) -> Result<T, E>
-    where
-        F: Fn(Transaction) -> A,
-        A: Future<Output = Result<T, E>>,
-        E: From<Error>,
-    {
-        budget::consume().await;
-        let work = pin!(self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))));
-        spans::traced("transaction", || None, work).await
-    }
-
-    /// Like Mnesia's `sync_transaction`: returns once every reachable node has synced the writes to fully
-    /// replicated tables to disk. [`transaction`](Self::transaction) waits only for a quorum.
-    ///
-    /// # Errors
-    /// Same as `transaction`.
-    pub async fn sync_transaction<T, E, F, A>(&self, body: F) -> Result<T, E>
-    where
-        F: Fn(Transaction) -> A,
-        A: Future<Output = Result<T, E>>,
-        E: From<Error>,
-    {
-        let done = self.transaction(body).await?;
-        spans::slow("sync_transaction", None, self.0.catalog.wait_for_all_copies()).await;
-        Ok(done)
     }
 
     /// Returns the underlying untyped catalog.

@@ -3,11 +3,13 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
+use mnemon_store::When;
 use serde::{Deserialize, Serialize};
 use tower_sessions_core::SessionStore;
 use tower_sessions_core::session::{Id, Record};
 use tower_sessions_core::session_store::{Error, Result};
 
+use crate::table::to_ms;
 use crate::{Consistency, Table};
 
 /// The record type of a table for [`Sessions`].
@@ -19,6 +21,9 @@ pub struct SessionRecord {
 }
 
 /// A `tower-sessions` store in a table of any placement. Sessions are deleted when they expire.
+///
+/// Saving a session that was deleted has no effect, so a slow request cannot undo a logout. In an eventual table, this holds
+/// only once the deletion has reached the node that saves.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -37,6 +42,10 @@ impl Sessions {
     #[must_use]
     pub fn new(table: Table<SessionRecord>) -> Self {
         Self(table)
+    }
+
+    fn is_eventual(&self) -> bool {
+        self.0.untyped().schema().consistency() == Consistency::Eventual
     }
 
     /// The time until a session expires, by the table's clock.
@@ -60,8 +69,8 @@ impl SessionStore for Sessions {
     async fn create(&self, session: &mut Record) -> Result<()> {
         let Some(ttl) = self.time_left(session) else { return Ok(()) };
         // An eventual table cannot detect a collision, so it relies on the 128 random bits of an ID.
-        if self.0.untyped().schema().consistency() == Consistency::Eventual {
-            return self.save(session).await;
+        if self.is_eventual() {
+            return self.0.write_with_ttl(&encode(session)?, ttl).await.map_err(backend);
         }
         while !self.0.insert_new_with_ttl(&encode(session)?, ttl).await.map_err(backend)? {
             session.id = Id::default();
@@ -70,10 +79,13 @@ impl SessionStore for Sessions {
     }
 
     async fn save(&self, session: &Record) -> Result<()> {
-        match self.time_left(session) {
-            Some(ttl) => self.0.write_with_ttl(&encode(session)?, ttl).await.map_err(backend),
-            None => self.delete(&session.id).await,
+        let Some(ttl) = self.time_left(session) else { return self.delete(&session.id).await };
+        let (record, when) =
+            (encode(session)?, if self.is_eventual() { When::Always } else { When::Present });
+        if when == When::Present || self.0.contains_key(&record.id).await.map_err(backend)? {
+            self.0.put(&record, Some(to_ms(ttl)), when).await.map_err(backend)?;
         }
+        Ok(())
     }
 
     async fn load(&self, id: &Id) -> Result<Option<Record>> {

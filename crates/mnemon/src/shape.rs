@@ -1,22 +1,21 @@
-//! Discovers the record shape of a Rust type without a value of the type.
+//! Discovers the structure of a Rust type without a value of the type.
 //!
-//! The type is deserialized from a probe that has no data, and its first request reveals its shape. This
+//! The type is deserialized from a probe that has no data, and its requests reveal its parts. This
 //! module does not read or write records.
 
-mod fields;
+mod order;
+mod part;
+mod probe;
 mod sample;
 
-pub(crate) use fields::{at as field_at, named as field_named, places as field_indexes};
+pub(crate) use order::Order;
+pub(crate) use part::{Part, names_of, parts_of};
 pub(crate) use sample::sample_with_fields;
 
-use std::fmt;
-
 use mnemon_term::MAX_ARITY;
-use serde::de::{self, Deserialize, Deserializer, Visitor};
-use serde::forward_to_deserialize_any;
+use serde::de::DeserializeOwned;
 
-/// Maximum number of wrappers (newtypes, options) to unwrap around a record type.
-const WRAPPERS_MAX: usize = 16;
+use probe::Form;
 
 /// The form that a type requests from a deserializer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,12 +31,27 @@ pub(crate) enum Shape {
 }
 
 /// Returns the shape of `T`.
-pub(crate) fn shape_of<'de, T: Deserialize<'de>>() -> Shape {
-    match T::deserialize(Probe { left: WRAPPERS_MAX }) {
-        Err(ReportedShape(shape)) => shape,
-        // The type deserialized without reading any input.
-        Ok(_) => Shape::Open,
-    }
+pub(crate) fn shape_of<T: DeserializeOwned>() -> Shape {
+    let Some(request) = Part::record::<T>().request() else { return Shape::Open };
+    Shape::Other(match request.form {
+        Form::Struct(fields @ [_, ..]) => return Shape::Struct(fields),
+        Form::Tuple(len @ 1..=MAX_ARITY) => return Shape::Tuple(len),
+        Form::Any | Form::Sequence | Form::Option | Form::Newtype => return Shape::Open,
+        Form::Struct(_) => "a struct without fields",
+        Form::Tuple(_) => "a tuple that is empty or has too many elements for a record",
+        Form::Map if request.is_derived => {
+            "a struct with `flatten`. Remove `#[serde(flatten)]` to store that field as one attribute, or wrap the \
+             type, as in `struct Row { id: u64, value: YourType }`"
+        }
+        Form::Map => "a map",
+        Form::Enum(_) => "an enum",
+        Form::Unit => "a unit",
+        Form::Bool => "a bool",
+        Form::Int(..) => "an integer",
+        Form::Float => "a float",
+        Form::Text => "text",
+        Form::Bytes => "bytes",
+    })
 }
 
 impl Shape {
@@ -61,135 +75,6 @@ impl Shape {
             // Struct field names are checked in the `layout` module.
             Self::Struct(_) => Ok(()),
         }
-    }
-}
-
-/// A deserializer without data that reports the first request it receives.
-struct Probe {
-    left: usize,
-}
-
-/// The error used to return the shape from `deserialize`.
-#[derive(Debug)]
-struct ReportedShape(Shape);
-
-impl fmt::Display for ReportedShape {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
-    }
-}
-
-impl std::error::Error for ReportedShape {}
-
-impl de::Error for ReportedShape {
-    fn custom<M: fmt::Display>(_: M) -> Self {
-        Self(Shape::Open)
-    }
-}
-
-impl Probe {
-    fn deeper(self) -> Result<Self, ReportedShape> {
-        let left = self.left.checked_sub(1).ok_or(ReportedShape(Shape::Open))?;
-        Ok(Self { left })
-    }
-}
-
-/// Implements deserializer methods that report `Shape::Other`.
-macro_rules! other {
-    ($($method:ident => $what:literal)*) => {
-        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ReportedShape> {
-            Err(ReportedShape(Shape::Other($what)))
-        })*
-    };
-}
-
-impl<'de> Deserializer<'de> for Probe {
-    type Error = ReportedShape;
-
-    forward_to_deserialize_any! { seq identifier ignored_any }
-
-    other! {
-        deserialize_bool => "a bool"
-        deserialize_i8 => "an integer"
-        deserialize_i16 => "an integer"
-        deserialize_i32 => "an integer"
-        deserialize_i64 => "an integer"
-        deserialize_i128 => "an integer"
-        deserialize_u8 => "an integer"
-        deserialize_u16 => "an integer"
-        deserialize_u32 => "an integer"
-        deserialize_u64 => "an integer"
-        deserialize_u128 => "an integer"
-        deserialize_f32 => "a float"
-        deserialize_f64 => "a float"
-        deserialize_char => "a char"
-        deserialize_str => "text"
-        deserialize_string => "text"
-        deserialize_bytes => "bytes"
-        deserialize_byte_buf => "bytes"
-        deserialize_unit => "a unit"
-        deserialize_map => "a map, or a struct with `flatten`"
-    }
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ReportedShape> {
-        Err(ReportedShape(Shape::Open))
-    }
-
-    fn deserialize_unit_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: V,
-    ) -> Result<V::Value, ReportedShape> {
-        Err(ReportedShape(Shape::Other("a unit struct")))
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, ReportedShape> {
-        Err(ReportedShape(Shape::Other("an enum")))
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportedShape> {
-        visitor.visit_some(self.deeper()?)
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, ReportedShape> {
-        visitor.visit_newtype_struct(self.deeper()?)
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, ReportedShape> {
-        Err(ReportedShape(match fields.len() {
-            0 => Shape::Other("a struct without fields"),
-            _ => Shape::Struct(fields),
-        }))
-    }
-
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, _: V) -> Result<V::Value, ReportedShape> {
-        Err(ReportedShape(match len {
-            1..=MAX_ARITY => Shape::Tuple(len),
-            _ => Shape::Other("a tuple that is empty or has too many elements for a record"),
-        }))
-    }
-
-    fn deserialize_tuple_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        len: usize,
-        visitor: V,
-    ) -> Result<V::Value, ReportedShape> {
-        self.deserialize_tuple(len, visitor)
     }
 }
 

@@ -14,6 +14,7 @@ mod new_fields;
 mod opening;
 mod query;
 mod reads;
+mod rebuild;
 mod reencoding;
 mod subscription;
 mod unreadable;
@@ -23,25 +24,30 @@ mod writes;
 pub use builder::TableBuilder;
 pub use differences::{Difference, OnDifference, Setting};
 pub use fetch::Load;
-pub(crate) use opening::create;
+pub(crate) use opening::{collated, create};
 pub use query::Snapshot;
+pub(crate) use rebuild::check_unique_values;
 pub use subscription::{Event, Subscription};
-pub(crate) use walk::key;
+pub(crate) use walk::Direction;
 
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_store::{Cause, Op, OpError, Outcome};
-use mnemon_table::{Catalog, InfoWatch, Prepared, TableError as Error, TableVersion};
+use mnemon_store::{Cause, Op, OpError, Outcome, StoreError};
+use mnemon_table::schema::Schema;
+use mnemon_table::{Catalog, InfoWatch, Object, Prepared, TableError as Error, TableVersion};
 use mnemon_term::{RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Codec};
+use crate::codec::Codec;
 use crate::encoded::Encoded;
-use crate::shape::{Shape, shape_of};
+use crate::field_info::FieldInfo;
+use crate::filter::FieldId;
+use crate::keys::Keys;
+use crate::layout::{Layout, place_of_field};
+use crate::migration_guard::MigrationGuard;
 use crate::spans;
 
 /// A table whose records are values of `T`.
@@ -84,14 +90,12 @@ use crate::spans;
 /// ```
 pub struct Table<T> {
     table: Arc<mnemon_table::Table>,
-    codec: Codec,
+    codec: Arc<Codec<T>>,
     /// Runs the transactions that some writes need.
     catalog: Weak<Catalog>,
     differences: Arc<[Difference]>,
     /// Keeps the results of `size` and `info` fresh while the rows are not local.
     info_watch: Arc<InfoWatch>,
-    /// Marks the record type without owning a `T`, so the handle is `Send` and `Sync` for any `T`.
-    records: PhantomData<fn(T) -> T>,
 }
 
 impl<T> Table<T> {
@@ -99,6 +103,34 @@ impl<T> Table<T> {
     #[must_use]
     pub fn untyped(&self) -> &Arc<mnemon_table::Table> {
         &self.table
+    }
+
+    #[inline]
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.codec.keys
+    }
+
+    pub(crate) fn key_field(&self) -> Option<&FieldInfo> {
+        self.codec.key_field()
+    }
+
+    pub(crate) fn guard(&self) -> &MigrationGuard {
+        &self.codec.guard
+    }
+
+    /// Same as [`MigrationGuard::check`].
+    pub(crate) fn check_migrations(&self) -> Result<(), Error> {
+        self.codec.guard.check(&self.table)
+    }
+
+    /// The layout for the current schema, if searches need it. A type that no longer fits fails when it decodes records.
+    pub(crate) fn layout_if_collated(&self, schema: &Arc<Schema>) -> Option<Arc<Layout>> {
+        let is_needed = !self.codec.is_plain() || schema.is_collated();
+        is_needed.then(|| self.codec.current_layout(&self.table, schema).ok()).flatten()
+    }
+
+    fn catalog(&self) -> Result<Arc<Catalog>, Error> {
+        Ok(self.catalog.upgrade().ok_or(StoreError::Closed)?)
     }
 
     #[inline]
@@ -112,9 +144,17 @@ impl<T> Table<T> {
 }
 
 impl<T: DeserializeOwned> Table<T> {
-    /// Decodes the results of a query.
-    pub(crate) fn values(&self, objects: &[mnemon_table::Object]) -> Result<Vec<T>, Error> {
-        self.codec.values(&self.table, objects)
+    #[inline]
+    pub(crate) fn decode(&self, object: &Object) -> Result<T, Error> {
+        self.value(object.version(), object.record())
+    }
+
+    /// The position of a field's attribute, and its description.
+    pub(crate) fn field(&self, schema: &Schema, field: FieldId) -> Result<(u16, &FieldInfo), Error> {
+        let info = self.codec.declared_fields(field.declared).get(field.index);
+        let info =
+            info.ok_or_else(|| Error::BadQuery("the record type does not store this field".to_owned()))?;
+        Ok((place_of_field(schema, field.index, info.names)?, info))
     }
 
     /// Decodes a record that was written at commit clock `version`.
@@ -128,32 +168,40 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// Same as `of`.
-    pub(crate) fn created(catalog: &Arc<Catalog>, table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
-        if shape_of::<T>() == Shape::Open {
+    pub(crate) fn created(
+        catalog: &Arc<Catalog>,
+        table: Arc<mnemon_table::Table>,
+        fields: Arc<[FieldInfo]>,
+    ) -> Result<Self, Error> {
+        if fields.is_empty() {
             table.schema().set_record_type(None);
         }
-        Self::of(catalog, table)
+        Self::of(catalog, table, fields)
     }
 
     /// Wraps a table in a typed handle.
     ///
     /// # Errors
     /// [`Error::BadSchema`], describing the mismatch, if the records cannot be read as `T`.
-    pub(crate) fn of(catalog: &Arc<Catalog>, table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
-        let codec = Codec::new::<T>(&table)?;
+    pub(crate) fn of(
+        catalog: &Arc<Catalog>,
+        table: Arc<mnemon_table::Table>,
+        fields: Arc<[FieldInfo]>,
+    ) -> Result<Self, Error> {
+        let codec = Arc::new(Codec::new(catalog, &table, fields)?);
         let (catalog, differences) = (Arc::downgrade(catalog), Arc::default());
-        Ok(Self { info_watch: table.watch_info(), table, codec, catalog, differences, records: PhantomData })
+        Ok(Self { info_watch: table.watch_info(), table, codec, catalog, differences })
     }
 
-    /// Same as [`Codec::check_key`].
+    /// Same as [`Keys::check`].
     pub(crate) fn check_key(&self, key: &Term) -> Result<(), Error> {
-        self.codec.check_key(&self.table, key)
+        self.keys().check(&self.table, key)
     }
 
     /// Returns the result of a delete, or an error if nothing was deleted and the key has the wrong type.
     fn deleted<K: Serialize + ?Sized>(&self, key: &K, any: bool) -> Result<bool, Error> {
         if !any {
-            self.check_key(&codec::term(key)?)?;
+            self.check_key(&self.keys().term(key)?)?;
         }
         Ok(any)
     }
@@ -166,7 +214,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the position of a counter attribute.
     pub(crate) fn place_of(&self, attribute: &str) -> Result<Prepared<u16>, Error> {
         let (epoch, schema) = (self.table.schema_epoch(), self.table.schema());
-        self.codec.check_migrations(&schema)?;
+        self.codec.guard.check_schema(&self.table, &schema)?;
         schema.place_of(attribute).map(|place| Prepared::new(epoch, place)).ok_or_else(|| Error::BadRecord {
             table: schema.name().to_owned(),
             cause: format!(
@@ -209,7 +257,6 @@ impl<T> Clone for Table<T> {
             catalog: self.catalog.clone(),
             differences: self.differences.clone(),
             info_watch: self.info_watch.clone(),
-            records: PhantomData,
         }
     }
 }

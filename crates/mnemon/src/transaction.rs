@@ -2,18 +2,21 @@
 //!
 //! `mnemon_table` implements isolation and atomicity. This module adds the Rust types.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use mnemon_table::query::{Pattern, Query};
 use mnemon_table::schema::{Consistency, Kind};
 use mnemon_table::{Object, Prepared, TableError as Error};
+use mnemon_term::Term;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec;
 use crate::encoded::Encoded;
 use crate::range::IntoKeyRange;
-use crate::table::{Table, key, to_ms};
+use crate::search::{Search, stale_key_order};
+use crate::table::{Direction, Table, check_unique_values, to_ms};
 
 /// The handle through which one attempt of a transaction reads and writes. See
 /// [`Node::transaction`](crate::Node::transaction).
@@ -50,10 +53,18 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        let key = codec::term(key)?;
-        match self.0.read(table.untyped(), &key).await? {
-            Some(object) => table.value(object.version(), object.record()).map(Some),
-            None => table.check_key(&key).map(|()| None),
+        self.read_stored_key(table, &table.keys().term(key)?).await
+    }
+
+    #[inline]
+    pub(crate) async fn read_stored_key<T: Serialize + DeserializeOwned>(
+        &self,
+        table: &Table<T>,
+        key: &Term,
+    ) -> Result<Option<T>, Error> {
+        match self.0.read(table.untyped(), key).await? {
+            Some(object) => table.decode(&object).map(Some),
+            None => table.check_key(key).map(|()| None),
         }
     }
 
@@ -66,7 +77,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        let key = codec::term(key)?;
+        let key = table.keys().term(key)?;
         let found = self.0.lookup(table.untyped(), &key).await?;
         if found.is_empty() {
             table.check_key(&key)?;
@@ -97,12 +108,15 @@ impl Transaction {
         table.reencoding(|| self.put(table, record, Some(to_ms(ttl)))).await
     }
 
-    async fn put<T>(&self, table: &Table<T>, record: &T, ttl_ms: Option<u64>) -> Result<(), Error>
+    pub(crate) async fn put<T>(&self, table: &Table<T>, record: &T, ttl_ms: Option<u64>) -> Result<(), Error>
     where
         T: Serialize + DeserializeOwned,
     {
         let mut encoded = table.encode(record)?;
-        if encoded.merger.is_some() {
+        if table.has_stale_unique_index(&encoded) {
+            Box::pin(check_unique_values(&self.0, table.untyped(), &encoded)).await?;
+        }
+        if encoded.needs_merge() {
             self.keep_unknown_fields(table.untyped(), &mut encoded).await?;
         }
         self.0.write_with_ttl(table.untyped(), encoded.prepared(), ttl_ms).await
@@ -132,7 +146,15 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let insert = || async { self.0.insert_new(table.untyped(), table.encode(record)?.prepared()).await };
+        let insert = || async {
+            let encoded = table.encode(record)?;
+            if table.has_stale_unique_index(&encoded)
+                && self.0.read(table.untyped(), &encoded.key()?).await?.is_none()
+            {
+                Box::pin(check_unique_values(&self.0, table.untyped(), &encoded)).await?;
+            }
+            self.0.insert_new(table.untyped(), encoded.prepared()).await
+        };
         table.reencoding(insert).await
     }
 
@@ -146,7 +168,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        let key = codec::term(key)?;
+        let key = table.keys().term(key)?;
         table.check_key(&key)?;
         self.0.delete(table.untyped(), &key).await
     }
@@ -161,15 +183,12 @@ impl Transaction {
     {
         let delete = || async {
             let (encoded, table) = (table.encode(record)?, table.untyped());
-            let stored = if encoded.merger.is_some() {
+            let stored = if encoded.has_synonyms() {
                 self.0.lookup(table, &encoded.key()?).await?
             } else {
                 Vec::new()
             };
-            let record = stored
-                .iter()
-                .find(|stored| encoded.matches(stored))
-                .map_or(encoded.record.as_ref(), Object::record);
+            let record = encoded.find_in(&stored).map_or(encoded.record.as_ref(), Object::record);
             self.0.delete_object(table, Prepared::new(encoded.schema_epoch, record)).await
         };
         table.reencoding(delete).await
@@ -190,7 +209,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        let (place, key) = (table.place_of(attribute)?, codec::term(key)?);
+        let (place, key) = (table.place_of(attribute)?, table.keys().term(key)?);
         table.check_key(&key)?;
         self.0.update_counter(table.untyped(), &key, place, by).await
     }
@@ -200,7 +219,7 @@ impl Transaction {
     /// # Errors
     /// See [`Transaction`] for the errors common to all methods.
     pub async fn first<K: DeserializeOwned>(&self, table: &Table<impl Sized>) -> Result<Option<K>, Error> {
-        key(self.0.first(table.untyped()).await?)
+        table.step(Direction::Forward, None, Some(self)).await
     }
 
     /// The last key; see [`Table::last`].
@@ -208,7 +227,7 @@ impl Transaction {
     /// # Errors
     /// See [`Transaction`] for the errors common to all methods.
     pub async fn last<K: DeserializeOwned>(&self, table: &Table<impl Sized>) -> Result<Option<K>, Error> {
-        key(self.0.last(table.untyped()).await?)
+        table.step(Direction::Backward, None, Some(self)).await
     }
 
     /// The key after this one; see [`Table::next`].
@@ -219,7 +238,7 @@ impl Transaction {
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
-        key(self.0.next(table.untyped(), &codec::term(after)?).await?)
+        table.step(Direction::Forward, Some(codec::term(after)?), Some(self)).await
     }
 
     /// The key before this one; see [`Table::prev`].
@@ -230,7 +249,7 @@ impl Transaction {
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
-        key(self.0.prev(table.untyped(), &codec::term(before)?).await?)
+        table.step(Direction::Backward, Some(codec::term(before)?), Some(self)).await
     }
 
     /// The records of a range of keys. `ordered_set` only.
@@ -241,7 +260,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        decode_all(table, &self.0.range(table.untyped(), &keys.into_key_range().bounds()?).await?)
+        self.search(table, Search::range(table, keys.into_key_range().bounds()?)?).await
     }
 
     /// The records whose indexed attribute equals a value.
@@ -258,7 +277,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         V: Serialize + ?Sized,
     {
-        decode_all(table, &self.0.index_read(table.untyped(), attribute, &codec::term(value)?).await?)
+        self.search(table, Search::index(table, attribute, codec::term(value)?)?).await
     }
 
     /// The records that match a pattern.
@@ -269,7 +288,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        decode_all(table, &self.0.match_object(table.untyped(), pattern).await?)
+        self.search(table, Search::Match(pattern)).await
     }
 
     /// The records that match a query.
@@ -280,7 +299,16 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        decode_all(table, &self.0.select(table.untyped(), query).await?)
+        self.search(table, Search::select(table, Cow::Borrowed(query))?).await
+    }
+
+    async fn search<T: DeserializeOwned>(
+        &self,
+        table: &Table<T>,
+        search: Search<'_>,
+    ) -> Result<Vec<T>, Error> {
+        let values = decode_all(table, &search.run(table.untyped(), Some(self)).await?)?;
+        table.check_migrations().map(|()| values)
     }
 
     /// Folds all records.
@@ -296,15 +324,19 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let step = |sum: Result<A, Error>, object: &Object| {
-            Ok(step(sum?, table.value(object.version(), object.record())?))
-        };
+        if stale_key_order(table).is_some() {
+            return Ok(Box::pin(self.range(table, ..)).await?.into_iter().fold(start, step));
+        }
+        let step = |sum: Result<A, Error>, object: &Object| Ok(step(sum?, table.decode(object)?));
         self.0.fold_objects(table.untyped(), Ok(start), step).await?
     }
 
     /// Runs a nested transaction (a savepoint). If `body` fails, its writes are rolled back and the outer
     /// transaction can continue. Its reads remain in the outer read set. A nested transaction is never
     /// retried separately.
+    ///
+    /// A savepoint can be rolled back only if no other part of the transaction has written or used a savepoint while it was
+    /// open, as under `join!`. Otherwise its failure fails the whole transaction with [`Error::OverlappingSavepoint`].
     ///
     /// # Errors
     /// Any error returned by `body`.
@@ -340,5 +372,5 @@ impl Transaction {
 }
 
 fn decode_all<T: DeserializeOwned>(table: &Table<T>, objects: &[Object]) -> Result<Vec<T>, Error> {
-    objects.iter().map(|object| table.value(object.version(), object.record())).collect()
+    objects.iter().map(|object| table.decode(object)).collect()
 }

@@ -5,7 +5,8 @@ use std::borrow::Borrow;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Error, Filter, Node, Table, TableBuilder, Transaction};
+use crate::derive_support::DeclaredField;
+use crate::{Error, Filter, Node, Table, TableBuilder, Term, Transaction, codec, keys};
 
 /// A record type whose keys and conditions the compiler checks. Implement it with `#[derive(Record)]`.
 ///
@@ -47,6 +48,8 @@ pub trait TypedRecord {
     type Key;
     /// The indexes that [`Node::define`] creates.
     const INDEXES: &'static [DeclaredIndex];
+    #[doc(hidden)]
+    const FIELDS: &'static [DeclaredField] = &[];
 }
 
 /// An index of a [`TypedRecord`].
@@ -64,7 +67,7 @@ impl Node {
         &self,
         name: impl Into<String>,
     ) -> TableBuilder<T> {
-        self.open_or_create(name).with_declared_indexes(T::INDEXES)
+        self.open_or_create(name).with_declarations(T::INDEXES, T::FIELDS)
     }
 }
 
@@ -77,7 +80,10 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
     where
         T::Key: Borrow<K>,
     {
-        self.read(key).await
+        match self.converted_key(key)? {
+            Some(key) => Box::pin(self.read(&key)).await,
+            None => self.read(key).await,
+        }
     }
 
     /// Like [`delete`](Self::delete), but accepts only keys of the right type.
@@ -88,7 +94,17 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
     where
         T::Key: Borrow<K>,
     {
-        self.delete(key).await
+        match self.converted_key(key)? {
+            Some(key) => Box::pin(self.delete(&key)).await,
+            None => self.delete(key).await,
+        }
+    }
+
+    /// Applies the `#[serde(with)]` of the key, unless this handle is from [`Node::define`] and does so itself.
+    #[inline]
+    fn converted_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<Term>, Error> {
+        let form = T::FIELDS.first().and_then(|field| field.form).filter(|_| self.keys().form.is_none());
+        form.map(|_| Ok(keys::stored(codec::term(key)?, form))).transpose()
     }
 
     /// Returns the records that match a filter. For a limit or the reverse order, use [`Filter::to_query`].
@@ -110,7 +126,25 @@ impl Transaction {
         T: TypedRecord<Key: Borrow<K>> + Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        self.read(table, key).await
+        match table.converted_key(key)? {
+            Some(key) => self.read_stored_key(table, &key).await,
+            None => self.read(table, key).await,
+        }
+    }
+
+    /// Deletes the record under a key without reading it, so concurrent writes to the key cause no conflict.
+    ///
+    /// # Errors
+    /// Same as [`write`](Self::write).
+    pub async fn remove<T, K>(&self, table: &Table<T>, key: &K) -> Result<(), Error>
+    where
+        T: TypedRecord<Key: Borrow<K>> + Serialize + DeserializeOwned,
+        K: Serialize + ?Sized,
+    {
+        match table.converted_key(key)? {
+            Some(key) => self.delete(table, &key).await,
+            None => self.delete(table, key).await,
+        }
     }
 
     /// Returns the records that match a filter.

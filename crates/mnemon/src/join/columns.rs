@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use mnemon_table::join::{AttributeRef, Expression, Function};
 use serde::de::DeserializeOwned;
 
-use super::{At, Holds, name_of};
+use super::{At, Holds, attribute_of};
 use crate::{Error, Field};
 
 /// A field or an aggregate.
@@ -108,7 +108,7 @@ impl<R, V> Typed for Field<R, V> {
 
 impl<T: Holds<R, I>, R: DeserializeOwned, V, I> FieldOf<T, I> for Field<R, V> {
     fn attribute(&self, tables: &T) -> Result<AttributeRef, Error> {
-        Ok(AttributeRef { input: T::INPUT, name: name_of(tables.table(), *self)? })
+        attribute_of(tables.table(), *self, T::INPUT)
     }
 }
 

@@ -4,6 +4,7 @@ use mnemon_table::join::{Expression, Row};
 use serde::de::DeserializeOwned;
 
 use super::{Column, Comparable, FieldOf, Join, Typed, record};
+use crate::layout::decode_term;
 use crate::{Error, Field, Table};
 
 /// The position of a table in a join, counted from 0.
@@ -66,9 +67,10 @@ macro_rules! joins {
                 L: FieldOf<($(Table<$record>,)+), I>,
                 <L as Typed>::Value: Comparable<W>,
             {
-                let Self { tables, definition, .. } = self.with_input(other, left, right);
+                let Self { tables, guards, definition, .. } = self.with_input(other, left, right);
                 Join {
                     tables: ($(tables.$at,)+ other.clone()),
+                    guards,
                     definition,
                     decode: |tables, row| {
                         Ok(($(record(&tables.$at, row, $at)?,)+ record(&tables.$last, row, $last)?))
@@ -96,7 +98,7 @@ macro_rules! columns {
             }
 
             fn decode(row: Row<'_>) -> Result<Self::Values, Error> {
-                Ok(($(mnemon_term::from_term::<<$column as Typed>::Value>(row.value($at))?,)+))
+                Ok(($(row.with_loaded($at, decode_term::<<$column as Typed>::Value>)?,)+))
             }
         }
     };

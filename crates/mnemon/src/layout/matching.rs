@@ -1,20 +1,10 @@
-//! Maps the fields of a Rust type to record positions. Fields are matched by name once, when the table is
-//! opened.
-//!
-//! A record is a sequence of attributes, so a type with the same field order is read and written by position.
-//! A type whose fields have been reordered is read and written by name. So is the type of an older program, which
-//! lacks the attributes that a newer one has appended.
-
-use std::any::type_name;
-use std::sync::Arc;
+//! Matches the fields of a Rust type to the attributes of a table, by name.
 
 use mnemon_table::TableError as Error;
-use mnemon_table::schema::{FieldOrder, FieldSource, FieldType, RecordType, Schema, read_as, recode};
-use mnemon_term::{Record, RecordRef, from_named_record};
-use serde::Serialize;
+use mnemon_table::schema::Schema;
 use serde::de::DeserializeOwned;
 
-use crate::shape::{Shape, field_at, field_indexes, field_named, shape_of};
+use crate::shape::{Shape, names_of, shape_of};
 
 /// The reason a table's records cannot be read as a type.
 #[derive(Debug, PartialEq)]
@@ -48,28 +38,25 @@ pub(crate) fn fits<T: DeserializeOwned>(schema: &Schema) -> Result<(), Error> {
     order_of::<T>(schema).map(drop).map_err(|misfit| misfit.into_error(schema.name()))
 }
 
-/// Returns the positions of the type's fields in records of a schema, or `None` if they are in declaration
-/// order.
+/// Returns the index of the field that each attribute stores. An older program has none for an appended attribute.
 ///
 /// # Errors
 /// [`LayoutMismatch`].
-pub(crate) fn order_of<T: DeserializeOwned>(
-    schema: &Schema,
-) -> Result<Option<Arc<FieldOrder>>, LayoutMismatch> {
-    let names = schema.field_names();
-    let shape = shape_of::<T>();
-    let Shape::Struct(listed) = shape else {
-        return shape.fits(&names).map(|()| None).map_err(LayoutMismatch::Other);
-    };
-    if listed == names {
-        return Ok(None);
+pub(crate) fn order_of<T: DeserializeOwned>(schema: &Schema) -> Result<Vec<Option<usize>>, LayoutMismatch> {
+    match shape_of::<T>() {
+        Shape::Struct(_) => match_fields(schema, &names_of::<T>()),
+        shape => {
+            shape.fits(&schema.field_names()).map(|()| by_position(schema)).map_err(LayoutMismatch::Other)
+        }
     }
-    let is_reordered = listed.len() == names.len() && listed.iter().all(|name| names.contains(name));
-    // serde lists a field's aliases as if they were more fields. If the listed names are just the attribute
-    // names in another order, the type has no aliases. Otherwise, find out which names belong to the same
-    // field.
-    let places = if is_reordered { (0..listed.len()).collect() } else { field_indexes::<T>(listed) };
-    match_fields(schema, listed, &places)
+}
+
+fn by_position(schema: &Schema) -> Vec<Option<usize>> {
+    (0..schema.arity()).map(Some).collect()
+}
+
+pub(super) fn by_name(schema: &Schema, fields: &[&[&str]]) -> Vec<Option<usize>> {
+    schema.field_names().iter().map(|name| fields.iter().position(|names| names.contains(name))).collect()
 }
 
 /// The attributes of a schema for which `T` has no field, although it has all required ones.
@@ -79,44 +66,14 @@ pub(crate) fn unknown_attributes<T: DeserializeOwned>(schema: &Schema) -> Vec<&s
     appended.filter(|name| schema.knows_fields() && !listed.contains(name)).collect()
 }
 
-/// Decodes a record of a schema. An older program stores nil in an appended attribute whose default is not constant.
-/// If the field does not accept nil, it takes its default now.
-pub(crate) fn decode<T: DeserializeOwned>(
-    record: RecordRef<'_>,
-    schema: &Schema,
-    order: Option<&FieldOrder>,
-) -> Result<T, mnemon_term::Error> {
-    let mut decoded = read_as(record, order);
-    if decoded.is_ok() {
-        return decoded;
-    }
-    let (mut names, mut values) = (schema.field_names(), Vec::from_iter(record));
-    while let Err(mnemon_term::Error::Attribute { index, .. }) = decoded
-        && (schema.required_arity()..names.len()).contains(&index)
-        && values.get(index).is_some_and(|value| value.is_nil())
-    {
-        names.remove(index);
-        values.remove(index);
-        decoded = from_named_record(Record::new(values.iter().copied())?.as_ref(), &names);
-    }
-    decoded
-}
-
-/// Matches the table's attributes to the field names and aliases in `listed`. `places` holds the field index of each
-/// listed name.
-fn match_fields(
-    schema: &Schema,
-    listed: &[&'static str],
-    places: &[usize],
-) -> Result<Option<Arc<FieldOrder>>, LayoutMismatch> {
+/// Matches the table's attributes to fields, each of which is given by its name and aliases.
+fn match_fields(schema: &Schema, listed: &[&[&'static str]]) -> Result<Vec<Option<usize>>, LayoutMismatch> {
     let (names, required) = (schema.field_names(), schema.required_arity());
-    let fields = places.last().map_or(0, |last| last + 1);
-    let place_of = |name: &str| listed.iter().position(|known| *known == name).map(|at| places[at]);
-    let found: Vec<Option<usize>> = names.iter().map(|name| place_of(name)).collect();
+    let (fields, found) = (listed.len(), by_name(schema, listed));
     let are_in_place = found.iter().enumerate().all(|(at, place)| place.is_none_or(|place| place == at));
     if !schema.knows_fields() && are_in_place && fields == names.len() {
         // The attributes were named independently of the type, so some names may differ. Match by position.
-        return Ok(None);
+        return Ok(by_position(schema));
     }
     let unknown: Vec<&str> = names
         .iter()
@@ -125,10 +82,8 @@ fn match_fields(
         .filter(|(_, place)| place.is_none())
         .map(|(name, _)| *name)
         .collect();
-    let new: Vec<&'static str> = (0..fields)
-        .filter(|field| !found.contains(&Some(*field)))
-        .filter_map(|field| places.iter().position(|place| *place == field).map(|at| listed[at]))
-        .collect();
+    let new: Vec<&'static str> =
+        (0..fields).filter(|field| !found.contains(&Some(*field))).map(|field| listed[field][0]).collect();
     let places: Vec<usize> = found.iter().copied().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
         (true, true) if places.len() != fields => {
@@ -145,26 +100,14 @@ fn match_fields(
                 shared.join(", ")
             )))
         }
-        (true, true) if places.is_sorted() && places.len() == names.len() => Ok(None),
-        (true, true) => {
-            let names = names.iter().map(|name| (*name).to_owned()).collect();
-            let defaults = schema.defaults();
-            let source = |(at, field): (usize, Option<usize>)| {
-                field
-                    .map_or_else(|| FieldSource::Unknown(defaults[at - required].clone()), FieldSource::Field)
-            };
-            Ok(Some(Arc::new(FieldOrder {
-                names,
-                places: found.into_iter().enumerate().map(source).collect(),
-            })))
-        }
+        (true, true) => Ok(found),
         (true, false) => Err(LayoutMismatch::NewFields(new)),
         (false, _) => Err(LayoutMismatch::Other(format!(
             "the table has the attributes {} and the type has the fields {}: the type lacks {}. Rewrite \
              the records with a `migration` or `transform_table`; a renamed field can keep its old name with \
              `#[serde(alias = \"…\")]`",
             names.join(", "),
-            listed.join(", "),
+            listed.concat().join(", "),
             unknown.join(", ")
         ))),
     }
@@ -179,58 +122,18 @@ pub(crate) fn with_fields<T: DeserializeOwned>(schema: Schema) -> Result<Schema,
         names
     } else {
         // The attributes are named differently from the fields. Any one alias of each field is enough.
-        let places = field_indexes::<T>(listed);
-        let first = |place| places.iter().position(|known| *known == place).map(|at| listed[at]);
-        (0..names.len()).filter_map(first).collect()
+        names_of::<T>().iter().take(names.len()).map(|names| names[0]).collect()
     };
     schema.alter().fields(fields).build()
 }
 
-/// The name and the aliases of the field of `T` at a position.
-fn names_of_field<T: DeserializeOwned>(position: usize) -> Vec<&'static str> {
-    let Shape::Struct(listed) = shape_of::<T>() else { return Vec::new() };
-    let names = listed.iter().zip(field_indexes::<T>(listed));
-    names.filter(|(_, field)| *field == position).map(|(name, _)| *name).collect()
-}
-
-/// The name of the attribute that stores the field of `T` at a position.
-pub(crate) fn attribute_of<T: DeserializeOwned>(schema: &Schema, position: usize) -> Result<&str, Error> {
-    let (names, fields) = (names_of_field::<T>(position), schema.field_names());
-    let place =
-        fields.iter().position(|name| names.contains(name)).or((!schema.knows_fields()).then_some(position));
+/// The position of the attribute that stores a field, which has this index and these names.
+pub(crate) fn place_of_field(schema: &Schema, index: usize, names: &[&str]) -> Result<u16, Error> {
+    let place = schema.field_names().iter().position(|name| names.contains(name));
+    let place = place.or((!schema.knows_fields() && index < schema.arity()).then_some(index));
     let missing =
         || Error::BadQuery(format!("table {:?} has no attribute for the field {names:?}", schema.name()));
-    Ok(place.and_then(|place| schema.attributes().get(place)).ok_or_else(missing)?.name())
-}
-
-/// Returns the type of the key field.
-pub(crate) fn key_type<T: DeserializeOwned>(order: Option<&FieldOrder>) -> FieldType {
-    match (shape_of::<T>(), order.and_then(|order| order.names.first())) {
-        (Shape::Struct(_), Some(name)) => field_named::<T>(name),
-        (Shape::Struct(listed), None) => {
-            listed.first().map_or(FieldType::Other, |name| field_named::<T>(name))
-        }
-        (Shape::Tuple(_), _) => field_at::<T>(0),
-        (Shape::Open | Shape::Other(_), _) => FieldType::Other,
-    }
-}
-
-/// Describes `T` for the schema. Returns `None` for a type that accepts any record.
-pub(crate) fn record_type<T>(schema: &Schema, order: Option<Arc<FieldOrder>>) -> Option<RecordType>
-where
-    T: Serialize + DeserializeOwned,
-{
-    let fields = match (shape_of::<T>(), &order) {
-        (Shape::Struct(_), Some(order)) => order.names.iter().map(|name| field_named::<T>(name)).collect(),
-        (Shape::Struct(listed), None) => {
-            let places = field_indexes::<T>(listed);
-            let named = |place| places.iter().position(|known| *known == place).map(|at| listed[at]);
-            (0..schema.arity()).filter_map(named).map(|name| field_named::<T>(name)).collect()
-        }
-        (Shape::Tuple(len), _) => (0..len).map(|place| field_at::<T>(place)).collect(),
-        (Shape::Open | Shape::Other(_), _) => return None,
-    };
-    Some(RecordType { name: type_name::<T>(), fields, order, recode: recode::<T> })
+    place.and_then(|place| place.try_into().ok()).ok_or_else(missing)
 }
 
 #[cfg(test)]
@@ -244,9 +147,8 @@ mod tests {
     fn order<T: DeserializeOwned>(names: &[&str]) -> Result<Option<Vec<usize>>, LayoutMismatch> {
         let schema = Schema::builder("t");
         let schema = names.iter().fold(schema, |schema, name| schema.attribute(*name, AttributeType::Any));
-        let field = |source: &FieldSource| if let FieldSource::Field(at) = source { Some(*at) } else { None };
-        order_of::<T>(&schema.build().unwrap())
-            .map(|order| order.map(|of| of.places.iter().filter_map(field).collect()))
+        let fields = order_of::<T>(&schema.build().unwrap())?;
+        Ok((!fields.is_sorted()).then(|| fields.into_iter().flatten().collect()))
     }
 
     #[derive(Serialize, Deserialize)]
@@ -284,7 +186,7 @@ mod tests {
         );
         let schema = with_fields::<Payment>(schema).unwrap();
         assert_eq!(schema.field_names(), ["id", "from", "to"]);
-        assert_eq!(order_of::<Payment>(&schema), Ok(None));
+        assert_eq!(order_of::<Payment>(&schema), Ok(by_position(&schema)));
     }
 
     #[test]

@@ -1,6 +1,15 @@
 //! A node's readiness, failure and shutdown.
 
+use std::sync::Weak;
+use std::time::Duration;
+
+use mnemon_node::Lifecycle;
+use tokio::sync::{oneshot, watch};
+
 use super::Node;
+
+/// How long a shutdown waits for leaders to release their locks. After that, their leases expire.
+const RESIGNATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a node cannot serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +28,7 @@ impl Node {
     ///
     /// # Errors
     /// [`NotReady`] while the node loads its tables, joins its cluster or stops, while its disk is full or its cluster
-    /// has had no leader for 5 seconds, and after it has failed or left.
+    /// has had no leader for 5 seconds, and after it has failed or left, or the runtime that started it has ended.
     pub fn ready(&self) -> Result<(), NotReady> {
         let lifecycle =
             self.0.lifecycle.upgrade().ok_or_else(|| NotReady("the node has stopped".to_owned()))?;
@@ -33,14 +42,44 @@ impl Node {
     }
 
     /// Stops the node: stops accepting Redis clients, closes their connections, and ends background work and
-    /// subscriptions. Every caller waits until shutdown is complete.
+    /// subscriptions. It stops [leaders](crate::Locks::lead) and global servers, so that other nodes take over at once.
+    /// Every caller waits until shutdown is complete.
     ///
     /// Local RAM tables stay usable, but their expired records are only hidden, not deleted. Writes to tables on disk
     /// and to replicated tables fail.
     pub async fn shutdown(&self) {
         let mut running = self.0.node.lock().await;
         if let Some(node) = running.take() {
+            node.stop_application().await;
+            self.0.is_stopping.send_replace(true);
+            drop(tokio::time::timeout(RESIGNATION_TIMEOUT, self.0.is_stopping.closed()).await);
             node.shutdown().await;
         }
     }
+
+    /// Becomes true at shutdown, which then waits briefly for the receiver to be dropped.
+    pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
+        self.0.is_stopping.subscribe()
+    }
+}
+
+/// Notifies the node if the current runtime ends before the result is dropped.
+pub(super) fn watch_runtime(lifecycle: Weak<Lifecycle>) -> oneshot::Sender<()> {
+    struct Guard(Weak<Lifecycle>);
+
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            if let Some(lifecycle) = self.0.upgrade() {
+                lifecycle.lose_runtime();
+            }
+        }
+    }
+
+    let ((watch, ended), mut guard) = (oneshot::channel(), Guard(lifecycle));
+    tokio::spawn(async move {
+        drop(ended.await);
+        guard.0 = Weak::new();
+        drop(guard);
+    });
+    watch
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, write_as};
+use mnemon_table::schema::{Attribute, AttributeType, Schema};
 use mnemon_table::{Catalog, TableError as Error};
 use mnemon_term::RecordRef;
 use serde::Serialize;
@@ -11,10 +11,11 @@ use serde::de::DeserializeOwned;
 
 use super::Node;
 use crate::decode_sample::DecodeSample;
-use crate::layout::{LayoutMismatch, decode, fits, order_of, unknown_attributes, with_fields};
-use crate::shape::{Shape, field_indexes, shape_of};
+use crate::field_info::fields_of;
+use crate::layout::{Layout, fits, order_of, unknown_attributes, with_fields};
+use crate::shape::{Shape, names_of, shape_of};
 use crate::spans;
-use crate::table::Table;
+use crate::table::{Table, collated};
 use crate::table_wait::TableWait;
 
 /// The delay before retrying a transformation that conflicted with another schema change.
@@ -109,12 +110,13 @@ impl Node {
             // The sampled records may belong to a transformation that is still running.
             return Err(Error::Transforming(name.to_owned()));
         }
+        let fields = fields_of::<New>(&[]);
         if is_done {
-            return Table::of(self.catalog(), table);
+            return Table::of(self.catalog(), table, fields);
         }
-        let schema = reshaped::<New>(&old)?;
-        rewrite(self.catalog(), old, schema, change).await?;
-        Table::of(self.catalog(), self.catalog().table_anywhere(name)?)
+        let schema = collated::<New>(self.catalog(), reshaped::<New>(&old)?, &fields).await?;
+        rewrite(self.catalog(), old, schema, move |old| Ok(change(old))).await?;
+        Table::of(self.catalog(), self.catalog().table_anywhere(name)?, fields)
     }
 }
 
@@ -129,7 +131,7 @@ pub(crate) async fn rewrite<Old, New, F>(
 where
     Old: DeserializeOwned,
     New: Serialize + DeserializeOwned,
-    F: Fn(Old) -> New + Send + 'static,
+    F: Fn(Old) -> Result<New, String> + Send + 'static,
 {
     let name = old.name();
     if let unknown @ [_, ..] = unknown_attributes::<Old>(&old).as_slice() {
@@ -138,25 +140,17 @@ where
             unknown.join(", ")
         )));
     }
-    let (read_in, source) = (read_order::<Old>(&old)?, old.clone());
-    let write_in = order_of::<New>(&schema).map_err(|misfit| misfit.into_error(name))?;
+    let (source, target) =
+        (Layout::for_reading::<Old>(&old)?, Layout::new::<New>(&schema, fields_of::<New>(&[]))?);
+    let table = name.to_owned();
     let change = move |record: RecordRef<'_>| {
-        let new = change(decode(record, &source, read_in.as_deref())?);
-        Ok(write_as(&new, write_in.as_deref())?)
+        let new = change(source.read(record, None)?).map_err(|cause| {
+            let key = record.key().map(|key| format!("{key:?}")).unwrap_or_default();
+            Error::BadRecord { table: table.clone(), cause: format!("key {key:.64}: {cause}") }
+        })?;
+        Ok(target.write(&new)?)
     };
     catalog.transform_from(old, schema, change).await.map(drop)
-}
-
-/// Returns the order in which to read the records of `schema` as a `T` that may have additional fields.
-pub(crate) fn read_order<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Arc<FieldOrder>>, Error> {
-    match order_of::<T>(schema) {
-        Ok(order) => Ok(order),
-        Err(LayoutMismatch::NewFields(_)) => {
-            let names = schema.field_names().into_iter().map(str::to_owned).collect();
-            Ok(Some(Arc::new(FieldOrder { names, places: Vec::new() })))
-        }
-        Err(misfit) => Err(misfit.into_error(schema.name())),
-    }
 }
 
 /// Returns `old` with its attributes replaced by the fields of `T`.
@@ -169,7 +163,7 @@ pub(crate) fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Erro
 /// Returns one attribute per field of `T`, with the name and type that it has in `old`, if any.
 pub(crate) fn attributes_of<T: DeserializeOwned>(old: &Schema) -> Vec<Attribute> {
     let names: Vec<&str> = match shape_of::<T>() {
-        Shape::Struct(listed) => attribute_names::<T>(listed, old),
+        Shape::Struct(_) => attribute_names::<T>(old),
         _ => old.attribute_names(),
     };
     let takes = |name: &str| {
@@ -181,20 +175,9 @@ pub(crate) fn attributes_of<T: DeserializeOwned>(old: &Schema) -> Vec<Attribute>
 
 /// Returns one name per field of `T`. Among a field's aliases, the one that the table already uses is
 /// preferred.
-fn attribute_names<'n, T: DeserializeOwned>(
-    listed: &'static [&'static str],
-    old: &'n Schema,
-) -> Vec<&'n str> {
-    let places = field_indexes::<T>(listed);
-    let mut names: Vec<&'n str> = Vec::new();
-    for (name, place) in listed.iter().zip(places) {
-        if place == names.len() {
-            names.push(name);
-        } else if old.place_of(name).is_some()
-            && let Some(chosen) = names.last_mut()
-        {
-            *chosen = name;
-        }
-    }
-    names
+fn attribute_names<T: DeserializeOwned>(old: &Schema) -> Vec<&str> {
+    let choose = |names: &[&'static str]| {
+        *names.iter().rfind(|name| old.place_of(name).is_some()).unwrap_or(&names[0])
+    };
+    names_of::<T>().into_iter().map(choose).collect()
 }

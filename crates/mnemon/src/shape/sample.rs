@@ -9,10 +9,10 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-use super::fields::ProbeResult;
+use super::probe::Stop;
 
 /// Candidate strings. Common types that parse from text accept at least one of them.
-const TEXTS: [&str; 12] = [
+const TEXTS: [&str; 18] = [
     "a",
     "1",
     "1.0",
@@ -25,6 +25,12 @@ const TEXTS: [&str; 12] = [
     "127.0.0.1:80",
     "::1",
     "http://localhost/",
+    "2000-01-01 00:00:00.0 +00:00:00",
+    "2000-01-01 00:00:00.0",
+    "2000-01-01T00:00:00+00:00[+00:00]",
+    "[::1]:80",
+    "a@example.org",
+    "00000000000000000000000001",
 ];
 
 /// Maximum nesting depth of a sample value.
@@ -86,13 +92,13 @@ impl<'t> Sample<'t> {
         Self { texts, levels: LEVELS_MAX }
     }
 
-    fn within(self) -> Result<Self, ProbeResult> {
-        let levels = self.levels.checked_sub(1).ok_or(ProbeResult::Refused)?;
+    fn within(self) -> Result<Self, Stop> {
+        let levels = self.levels.checked_sub(1).ok_or(Stop)?;
         Ok(Self { levels, ..self })
     }
 }
 
-impl IntoDeserializer<'_, ProbeResult> for Sample<'_> {
+impl IntoDeserializer<'_, Stop> for Sample<'_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -103,17 +109,16 @@ impl IntoDeserializer<'_, ProbeResult> for Sample<'_> {
 /// Implements deserializer methods that produce a fixed value.
 macro_rules! give {
     ($($method:ident => $visit:ident $value:tt)*) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
             visitor.$visit $value
         })*
     };
 }
 
 impl<'de> Deserializer<'de> for Sample<'_> {
-    type Error = ProbeResult;
+    type Error = Stop;
 
     give! {
-        deserialize_any => visit_i64(1)
         deserialize_ignored_any => visit_unit()
         deserialize_bool => visit_bool(true)
         deserialize_i8 => visit_i8(1)
@@ -135,23 +140,27 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         deserialize_unit => visit_unit()
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+    /// Tries a number first.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        match self.texts.next() {
+            text if text == TEXTS[0] => visitor.visit_i64(1),
+            text => visitor.visit_str(text),
+        }
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_str(self.texts.next())
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_unit()
     }
 
@@ -159,19 +168,19 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
+    ) -> Result<V::Value, Stop> {
         visitor.visit_newtype_struct(self.within()?)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_seq(SampleSequence { sample: self, left: 0 })
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_map(SampleSequence { sample: self, left: 0 })
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {
         visitor.visit_seq(SampleSequence { sample: self.within()?, left: len })
     }
 
@@ -180,7 +189,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         len: usize,
         visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
+    ) -> Result<V::Value, Stop> {
         self.deserialize_tuple(len, visitor)
     }
 
@@ -189,7 +198,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
+    ) -> Result<V::Value, Stop> {
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -198,8 +207,8 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
-        let name = variants.first().copied().ok_or(ProbeResult::Refused)?;
+    ) -> Result<V::Value, Stop> {
+        let name = variants.first().copied().ok_or(Stop)?;
         visitor.visit_enum(Variant { name, sample: self.within()? })
     }
 }
@@ -211,12 +220,9 @@ struct SampleSequence<'t> {
 }
 
 impl<'de> SeqAccess<'de> for SampleSequence<'_> {
-    type Error = ProbeResult;
+    type Error = Stop;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(
-        &mut self,
-        seed: S,
-    ) -> Result<Option<S::Value>, ProbeResult> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Stop> {
         let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
         self.left = left;
         seed.deserialize(self.sample).map(Some)
@@ -225,14 +231,14 @@ impl<'de> SeqAccess<'de> for SampleSequence<'_> {
 
 /// Sample maps are empty.
 impl<'de> MapAccess<'de> for SampleSequence<'_> {
-    type Error = ProbeResult;
+    type Error = Stop;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>, ProbeResult> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>, Stop> {
         Ok(None)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, ProbeResult> {
-        Err(ProbeResult::Refused)
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Stop> {
+        Err(Stop)
     }
 }
 
@@ -242,27 +248,27 @@ struct Variant<'t> {
 }
 
 impl<'de, 't> EnumAccess<'de> for Variant<'t> {
-    type Error = ProbeResult;
+    type Error = Stop;
     type Variant = Sample<'t>;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Sample<'t>), ProbeResult> {
-        let name: serde::de::value::StrDeserializer<'_, ProbeResult> = self.name.into_deserializer();
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Sample<'t>), Stop> {
+        let name: serde::de::value::StrDeserializer<'_, Stop> = self.name.into_deserializer();
         Ok((seed.deserialize(name)?, self.sample))
     }
 }
 
 impl<'de> VariantAccess<'de> for Sample<'_> {
-    type Error = ProbeResult;
+    type Error = Stop;
 
-    fn unit_variant(self) -> Result<(), ProbeResult> {
+    fn unit_variant(self) -> Result<(), Stop> {
         Ok(())
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, ProbeResult> {
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Stop> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, ProbeResult> {
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {
         self.deserialize_tuple(len, visitor)
     }
 
@@ -270,7 +276,7 @@ impl<'de> VariantAccess<'de> for Sample<'_> {
         self,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, ProbeResult> {
+    ) -> Result<V::Value, Stop> {
         self.deserialize_tuple(fields.len(), visitor)
     }
 }

@@ -1,5 +1,7 @@
 //! The table builder, which also checks that the Rust type matches the schema.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -8,19 +10,23 @@ use std::time::Duration;
 
 use mnemon_store::Durability;
 use mnemon_table::schema::{
-    AccessMode, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage, parse_attributes,
+    AccessMode, Attribute, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage,
+    parse_attributes,
 };
 use mnemon_table::{Catalog, TableError as Error};
+use mnemon_term::{Notes, to_record_with_notes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::differences::{OnDifference, Setting};
 use super::migrations::Migration;
-use super::opening::{OpenOptions, create, open};
+use super::opening::{OpenOptions, collated, create, open};
 use super::{Table, to_ms};
-use crate::layout::{attribute_of, fits, unknown_attributes, with_fields};
+use crate::derive_support::DeclaredField;
+use crate::field_info::fields_of;
+use crate::layout::{fits, place_of_field, unknown_attributes, with_fields};
 use crate::node::transform::attributes_of;
-use crate::shape::{Shape, field_indexes, shape_of};
+use crate::shape::{Shape, names_of, sample_with_fields, shape_of};
 use crate::spans;
 use crate::table_wait::TableWait;
 use crate::typed_record::DeclaredIndex;
@@ -71,6 +77,7 @@ pub struct TableBuilder<T> {
     options: OpenOptions,
     /// The indexes that the record type declares.
     declared_indexes: &'static [DeclaredIndex],
+    declared_fields: &'static [DeclaredField],
     /// Whether settings that the node cannot provide are ignored.
     is_for_development: bool,
     records: PhantomData<fn(T) -> T>,
@@ -86,6 +93,7 @@ impl<T> TableBuilder<T> {
             opens: false,
             options: OpenOptions::default(),
             declared_indexes: &[],
+            declared_fields: &[],
             is_for_development,
             records: PhantomData,
         }
@@ -95,8 +103,12 @@ impl<T> TableBuilder<T> {
         Self { opens: true, ..self }
     }
 
-    pub(crate) fn with_declared_indexes(self, declared_indexes: &'static [DeclaredIndex]) -> Self {
-        Self { declared_indexes, ..self }
+    pub(crate) fn with_declarations(
+        self,
+        declared_indexes: &'static [DeclaredIndex],
+        declared_fields: &'static [DeclaredField],
+    ) -> Self {
+        Self { declared_indexes, declared_fields, ..self }
     }
 
     fn with(mut self, change: impl FnOnce(SchemaBuilder) -> SchemaBuilder) -> Self {
@@ -121,6 +133,15 @@ impl<T> TableBuilder<T> {
         self
     }
 
+    /// Removes the time to live and the unique indexes of an existing table, unless this definition has them. Without
+    /// this, they are only listed in [`Table::differences`]. Records keep the expiry that they have until their next write.
+    ///
+    /// A program that still declares them adds them again when it starts, so use this once no such program remains.
+    pub fn remove_undeclared(mut self) -> Self {
+        self.options.removes_undeclared = true;
+        self
+    }
+
     /// Adds a named migration, which converts every record of an existing table. List migrations oldest first.
     /// [`open_or_create`](crate::Node::open_or_create) applies the missing migrations, each atomically and once
     /// per cluster. A new table counts as having them all.
@@ -142,11 +163,27 @@ impl<T> TableBuilder<T> {
     /// }
     /// # Ok(()) }
     /// ```
-    pub fn migration<Old, New>(mut self, name: &str, change: impl Fn(Old) -> New + Send + 'static) -> Self
+    pub fn migration<Old, New>(self, name: &str, change: impl Fn(Old) -> New + Send + 'static) -> Self
     where
         Old: DeserializeOwned + 'static,
         New: Serialize + DeserializeOwned + 'static,
     {
+        self.try_migration(name, move |old| Ok::<_, Infallible>(change(old)))
+    }
+
+    /// Like [`migration`](Self::migration), for a conversion that can fail. Opening then fails with [`Error::BadRecord`],
+    /// which has the record's key and the error's text, and this migration changes nothing.
+    pub fn try_migration<Old, New, E: Display>(
+        mut self,
+        name: &str,
+        change: impl Fn(Old) -> Result<New, E> + Send + 'static,
+    ) -> Self
+    where
+        Old: DeserializeOwned + 'static,
+        New: Serialize + DeserializeOwned + 'static,
+    {
+        let context = format!("the migration {name:?} has failed");
+        let change = move |old| change(old).map_err(|cause| format!("{context}: {cause}"));
         if self.options.migrations.iter().any(|earlier| earlier.name == name) {
             let cause = format!("table {:?}: two migrations have the name {name:?}", self.name);
             self.schema = Err(Error::BadSchema(cause));
@@ -163,8 +200,7 @@ impl<T> TableBuilder<T> {
     }
 
     /// Names the attributes explicitly, key first, instead of using the field names of `T`: `id, name`, or
-    /// `id:int, name:string` to also type-check records from other writers. Required for a type with
-    /// `#[serde(alias)]`, because serde lists aliases as fields.
+    /// `id:int, name:string` to also type-check records from other writers.
     pub fn attributes(mut self, attributes: &str) -> Self {
         self.options.explicit.insert(Setting::Attributes);
         self.schema = self.schema.and_then(|schema| Ok(schema.attributes(parse_attributes(attributes)?)));
@@ -283,21 +319,8 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         let mut schema = self.schema.clone()?;
         if !self.options.explicit.contains(&Setting::Attributes) {
             schema = match shape_of::<T>() {
-                Shape::Struct(fields) if has_aliases::<T>(fields) => {
-                    // An existing table supplies the attribute names.
-                    let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens)
-                    else {
-                        let cause = "cannot infer attribute names because the Rust type has fields with aliases; \
-                             list the names explicitly, as in `attributes(\"id, name\")`";
-                        return Err(Error::BadSchema(format!("table {:?}: {cause}", self.name)));
-                    };
-                    let present = table.schema();
-                    let is_same = fits::<T>(&present).is_ok() && unknown_attributes::<T>(&present).is_empty();
-                    schema.attributes(if is_same {
-                        present.attributes().to_vec()
-                    } else {
-                        attributes_of::<T>(&present)
-                    })
+                Shape::Struct(listed) if names_of::<T>().len() < listed.len() => {
+                    schema.attributes(self.attributes_with_aliases()?)
                 }
                 Shape::Struct(fields) => schema.attributes(parse_attributes(&fields.join(","))?),
                 // A pair uses the default attributes `key` and `val`.
@@ -313,7 +336,11 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         let schema = schema.build()?;
         fits::<T>(&schema)?;
         self.declared_indexes.iter().try_fold(with_fields::<T>(schema)?, |schema, declared| {
-            let attributes = declared.fields.iter().map(|position| attribute_of::<T>(&schema, *position));
+            let (fields, names) = (names_of::<T>(), schema.attribute_names());
+            let place =
+                |index: usize| place_of_field(&schema, index, fields.get(index).copied().unwrap_or_default());
+            let attributes =
+                declared.fields.iter().map(|index| place(*index).map(|place| names[usize::from(place)]));
             let index =
                 IndexSpec::new(attributes.collect::<Result<Vec<_>, _>>()?.join("+"), declared.is_unique);
             if schema.has_index(&index) {
@@ -322,11 +349,30 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
             schema.alter().unindex(&index.name).index_spec(index).build()
         })
     }
-}
 
-/// Whether a struct lists more names than it has fields.
-fn has_aliases<T: DeserializeOwned>(listed: &'static [&'static str]) -> bool {
-    field_indexes::<T>(listed).last() != Some(&(listed.len() - 1))
+    /// Serde does not say which of a field's names is an alias. An existing table or a serialized sample does.
+    fn attributes_with_aliases(&self) -> Result<Vec<Attribute>, Error> {
+        if let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens) {
+            let present = table.schema();
+            let is_same = fits::<T>(&present).is_ok() && unknown_attributes::<T>(&present).is_empty();
+            return Ok(if is_same { present.attributes().to_vec() } else { attributes_of::<T>(&present) });
+        }
+        let (fields, mut notes) = (names_of::<T>(), Notes { names: Some(Vec::new()), ..Notes::default() });
+        let sample = sample_with_fields::<T>(&Vec::from_iter(fields.iter().map(|names| names[0])));
+        let Some(written) =
+            sample.and_then(|sample| to_record_with_notes(&sample, &mut notes).ok()).and(notes.names)
+        else {
+            let choices = Vec::from_iter(fields.iter().map(|names| names.join("|"))).join(", ");
+            return Err(Error::BadSchema(format!(
+                "table {:?}: cannot tell the names of the fields from their aliases; add `.attributes({choices:?})` \
+                 with one name for each field",
+                self.name
+            )));
+        };
+        let name =
+            |names: &&[&'static str]| *names.iter().find(|name| written.contains(name)).unwrap_or(&names[0]);
+        parse_attributes(&Vec::from_iter(fields.iter().map(name)).join(","))
+    }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
@@ -338,16 +384,19 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
     /// # Errors
     /// [`Error::TableExists`], and the errors of [`schema`](TableBuilder::schema).
     fn into_future(self) -> Self::IntoFuture {
-        let (schema, Self { catalog, opens, options, .. }) = (self.definition(), self);
+        let (schema, Self { catalog, opens, options, declared_fields, .. }) = (self.definition(), self);
         Box::pin(async move {
-            let schema = schema?;
+            let fields = fields_of::<T>(declared_fields);
+            let schema = collated::<T>(&catalog, schema?, &fields).await?;
             let name = schema.name().to_owned();
             let mut wait = TableWait::new(&name);
             loop {
                 let opens = opens && !catalog.is_partition(&name);
                 // Wait for an arriving replica, because the program may use `dirty_` reads next.
                 if opens && catalog.table_unless_arriving(&name).is_ok() {
-                    match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options)).await {
+                    match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options, &fields))
+                        .await
+                    {
                         // Another node is applying the same schema change.
                         Err(Error::Transforming(_)) => {}
                         opened => return opened,
@@ -358,7 +407,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                         Err(Error::TableExists(_) | Error::Transforming(_))
                             if opens && !schema.has_reserved_name() => {}
                         Err(Error::Loading { .. }) if opens && catalog.table_anywhere(&name).is_ok() => {}
-                        created => return Table::created(&catalog, created?),
+                        created => return Table::created(&catalog, created?, fields),
                     }
                 }
                 wait.check(&catalog)?;

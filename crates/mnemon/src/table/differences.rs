@@ -28,6 +28,14 @@ pub enum Setting {
     MaxBytes,
     /// Whether the table is read-only.
     Access,
+    /// The table has a time to live, but the definition has none. [`OnDifference`] does not apply; see
+    /// [`remove_undeclared`](crate::TableBuilder::remove_undeclared).
+    Ttl,
+    /// The table has a unique index that the definition lacks. It is handled like `Ttl`.
+    Unique,
+    /// The key or an index is not sorted as its Rust type is. [`OnDifference`] does not apply; see
+    /// [`Table::rebuild`](crate::Table::rebuild).
+    Order,
 }
 
 /// A setting in which an existing table differs from its definition.
@@ -67,8 +75,18 @@ impl fmt::Display for Difference {
             Setting::MaxEntries => "max_entries",
             Setting::MaxBytes => "max_bytes",
             Setting::Access => "access",
+            Setting::Ttl => "ttl",
+            Setting::Unique => "unique indexes",
+            Setting::Order => "the order",
         };
-        write!(f, "the definition has {setting} {}, but the table has {}", self.defined, self.actual)
+        let advice = match self.setting {
+            Setting::Ttl | Setting::Unique => {
+                "; to remove that, open it with `TableBuilder::remove_undeclared`"
+            }
+            Setting::Order => "; searches on them scan the table until you call `Table::rebuild`",
+            _ => "",
+        };
+        write!(f, "the definition has {setting} {}, but the table has {}{advice}", self.defined, self.actual)
     }
 }
 
@@ -104,12 +122,26 @@ impl Setting {
             (Self::MaxEntries, _) => number(schema.max_entries()),
             (Self::MaxBytes, _) => number(schema.max_bytes()),
             (Self::Access, _) => schema.access().to_string(),
+            (Self::Ttl, _) => {
+                schema.ttl_ms().map_or_else(|| "none".to_owned(), |ttl_ms| format!("{ttl_ms} ms"))
+            }
+            (Self::Unique, _) => {
+                let unique = schema.index_specs().into_iter().filter(|index| index.is_unique);
+                format!("[{}]", sorted(unique.map(|index| index.name).collect()))
+            }
+            // `Table::stale_order` compares it, because that needs the Rust type.
+            (Self::Order, _) => String::new(),
         }
     }
 
     fn is_changeable(self, table: &Schema) -> bool {
         match self {
-            Self::Attributes | Self::Consistency | Self::LoadOrder => false,
+            Self::Attributes
+            | Self::Consistency
+            | Self::LoadOrder
+            | Self::Ttl
+            | Self::Unique
+            | Self::Order => false,
             Self::Storage | Self::Copies | Self::Partitions => table.consistency() == Consistency::Strong,
             Self::MaxEntries | Self::MaxBytes | Self::Access => true,
         }

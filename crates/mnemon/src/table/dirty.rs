@@ -2,7 +2,9 @@
 //!
 //! Single-key operations are as atomic as their async variants. Multi-record reads do not use a snapshot.
 
-use mnemon_store::{Kind, Op, Outcome};
+use std::borrow::Cow;
+
+use mnemon_store::Kind;
 use mnemon_table::query::{Pattern, Query};
 use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
@@ -11,6 +13,8 @@ use serde::de::DeserializeOwned;
 use super::{Table, delete_op, removed};
 use crate::codec;
 use crate::range::IntoKeyRange;
+use crate::search::Search;
+use crate::skipping::Skipping;
 
 /// Synchronous variants, for code that cannot await.
 ///
@@ -18,8 +22,17 @@ use crate::range::IntoKeyRange;
 /// when they reach it, so a concurrent commit may be partly visible. If a write would need agreement between
 /// replicas, it fails with [`Error::Unsupported`] and has no effect. This never happens for local tables.
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    fn perform_now(&self, op: &Op<'_>) -> Result<Outcome, Error> {
-        self.accepted(self.table.submit_now(op)?)
+    fn dirty_search(&self, mut search: Search<'_>) -> Result<Vec<T>, Error> {
+        let (mut skipping, wanted) = (Skipping::new(self), search.limit());
+        loop {
+            let (found, mut limit) = (search.run_dirty(&self.table)?, search.limit());
+            match skipping.fill(&found, wanted, &mut limit) {
+                Some(values) => {
+                    return skipping.end().map(|()| values.into_iter().map(|(_, value)| value).collect());
+                }
+                None => search = search.with_limit(limit),
+            }
+        }
     }
 
     /// See [`read`](Self::read).
@@ -27,9 +40,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `read`.
     pub fn dirty_read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
-        match codec::row(&self.table, key)? {
+        match self.keys().row(&self.table, key)? {
             Some(row) => self.codec.first(&self.table, &row),
-            None => self.check_key(&codec::term(key)?).map(|()| None),
+            None => self.check_key(&self.keys().term(key)?).map(|()| None),
         }
     }
 
@@ -38,9 +51,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `lookup`.
     pub fn dirty_lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        match codec::row(&self.table, key)? {
+        match self.keys().row(&self.table, key)? {
             Some(row) => self.codec.all(&self.table, &row),
-            None => self.check_key(&codec::term(key)?).map(|()| Vec::new()),
+            None => self.check_key(&self.keys().term(key)?).map(|()| Vec::new()),
         }
     }
 
@@ -52,11 +65,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
         self.reencoding_now(|| {
             let mut encoded = self.encode(record)?;
-            if let Some(merger) = &encoded.merger
-                && self.table.kind() != Kind::Bag
-                && !self.table.is_remote()
-            {
-                if let Some(when) = merger.condition(&self.table)
+            if encoded.needs_merge() && self.table.kind() != Kind::Bag && !self.table.is_remote() {
+                if let Some(when) = encoded.merge_condition(&self.table)
                     && self.table.dirty_write_if(encoded.prepared(), when)?
                 {
                     return Ok(());
@@ -80,8 +90,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `delete`.
     pub fn dirty_delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
-        let bytes = codec::key_bytes(&self.table, key)?;
-        self.deleted(key, removed(&self.perform_now(&delete_op(&bytes))?))
+        let version = self.version();
+        let bytes = self.keys().bytes(version, key)?;
+        self.deleted(key, removed(&self.accepted(version.submit_now(&delete_op(&bytes))?)?))
     }
 
     /// See [`delete_object`](Self::delete_object).
@@ -92,10 +103,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.reencoding_now(|| {
             let encoded = self.encode(record)?;
             let is_deleted = self.table.dirty_delete_object(encoded.prepared())?;
-            if is_deleted || encoded.merger.is_none() {
+            if is_deleted || !encoded.has_synonyms() {
                 return Ok(is_deleted);
             }
-            match self.table.dirty_lookup(&encoded.key()?)?.iter().find(|stored| encoded.matches(stored)) {
+            match encoded.find_in(&self.table.dirty_lookup(&encoded.key()?)?) {
                 Some(stored) => {
                     self.table.dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record()))
                 }
@@ -114,7 +125,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         by: i64,
     ) -> Result<i64, Error> {
-        let (place, key) = (self.place_of(attribute)?, codec::term(key)?);
+        let (place, key) = (self.place_of(attribute)?, self.keys().term(key)?);
         self.check_key(&key)?;
         self.table.dirty_update_counter(&key, place, by)
     }
@@ -124,7 +135,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `range`.
     pub fn dirty_range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
-        self.values(&self.table.dirty_range(&keys.into_key_range().bounds()?)?)
+        self.dirty_search(Search::range(self, keys.into_key_range().bounds()?)?)
     }
 
     /// See [`index_read`](Self::index_read).
@@ -136,7 +147,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
-        self.values(&self.table.dirty_index_read(attribute, &codec::term(value)?)?)
+        self.dirty_search(Search::index(self, attribute, codec::term(value)?)?)
     }
 
     /// See [`match_object`](Self::match_object).
@@ -144,7 +155,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `match_object`.
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
-        self.values(&self.table.dirty_match_object(pattern)?)
+        self.dirty_search(Search::Match(pattern))
     }
 
     /// See [`select`](Self::select).
@@ -152,6 +163,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<T>, Error> {
-        self.values(&self.table.dirty_select(query)?)
+        self.dirty_search(Search::select(self, Cow::Borrowed(query))?)
     }
 }

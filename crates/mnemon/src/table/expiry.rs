@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Table, to_ms};
-use crate::{budget, codec};
+use crate::budget;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the time until a key expires, or `None` if it is absent or does not expire.
@@ -43,7 +43,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 
     fn checked_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<Term, Error> {
-        let key = codec::term(key)?;
+        let key = self.keys().term(key)?;
         self.check_key(&key).map(|()| key)
     }
 

@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
 use super::{Table, to_ms};
-use crate::codec;
 
 /// A record loaded for [`Table::fetch`], and whether to cache it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +41,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     ///
     /// Concurrent callers for the same key wait for the running load, and their own loaders are dropped. A
     /// loader's error or panic is returned to all waiting callers and is not cached, so the next call loads
-    /// again. The loader runs in a separate task and continues if its caller is dropped. Must be called
-    /// inside a tokio runtime.
+    /// again. The loader runs in a separate task and continues if its caller is dropped. Once that caller and those
+    /// that were waiting with it are gone, later callers run their own loader. Must be called inside a tokio runtime.
     ///
     /// A write, delete or clear of the key during the load takes precedence: the loaded record is not cached,
     /// and later callers do not wait for that load.
@@ -77,7 +76,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         if let Some(found) = self.read(key).await? {
             return Ok(found);
         }
-        let key = codec::term(key)?;
+        let key = self.keys().term(key)?;
         let table = self.clone();
         let encoded = async move {
             match loader.await {
@@ -87,7 +86,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         };
         let fetched = self.traced("fetch", pin!(self.table.fetch(&key, move |_| encoded))).await?;
         match fetched {
-            mnemon_table::Fetched::Found(object) => self.value(object.version(), object.record()),
+            mnemon_table::Fetched::Found(object) => self.decode(&object),
             mnemon_table::Fetched::Loaded(record) => self.value(u64::MAX, record.as_ref()),
         }
     }
@@ -106,7 +105,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         if let Some(found) = self.read(key).await? {
             return Ok(found);
         }
-        self.table.check_not_loading(&codec::term(key)?)?;
+        self.table.check_not_loading(&self.keys().term(key)?)?;
         let own = Arc::new(Mutex::new((Some(loader), None)));
         loop {
             let shared = own.clone();

@@ -9,11 +9,11 @@ use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::IndexSpec;
+use super::opening::with_collations_of;
 use crate::node::transform::{reshaped, rewrite};
 
 type Convert =
-    dyn Fn(Arc<Catalog>, Schema, &[IndexSpec]) -> BoxFuture<'static, Result<(), Error>> + Send + Sync;
+    dyn Fn(Arc<Catalog>, Schema, Option<&Schema>) -> BoxFuture<'static, Result<(), Error>> + Send + Sync;
 
 pub(super) struct Migration {
     pub(super) name: String,
@@ -22,15 +22,18 @@ pub(super) struct Migration {
 }
 
 impl Migration {
-    pub(super) fn new<Old, New>(name: String, change: impl Fn(Old) -> New + Send + 'static) -> Self
+    pub(super) fn new<Old, New>(
+        name: String,
+        change: impl Fn(Old) -> Result<New, String> + Send + 'static,
+    ) -> Self
     where
         Old: DeserializeOwned + 'static,
         New: Serialize + DeserializeOwned + 'static,
     {
         // The mutex exists only to make the closure `Sync`.
         let (change, recorded) = (Arc::new(Mutex::new(change)), name.clone());
-        let convert = move |catalog, old: Schema, unique: &[IndexSpec]| -> BoxFuture<'static, _> {
-            let (change, schema) = (change.clone(), migrated::<New>(&old, &recorded, unique));
+        let convert = move |catalog, old: Schema, definition: Option<&Schema>| -> BoxFuture<'static, _> {
+            let (change, schema) = (change.clone(), migrated::<New>(&old, &recorded, definition));
             let change = move |old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
             Box::pin(async move { rewrite::<Old, New, _>(&catalog, old, schema?, change).await })
         };
@@ -38,13 +41,19 @@ impl Migration {
     }
 }
 
-/// The schema after a migration. It has the old indexes and those in `unique`, unless it lacks their attributes.
-fn migrated<New: DeserializeOwned>(old: &Schema, name: &str, unique: &[IndexSpec]) -> Result<Schema, Error> {
+/// The schema after a migration. It has the old indexes, and the unique indexes and collations of `definition`, unless it
+/// lacks their attributes.
+fn migrated<New: DeserializeOwned>(
+    old: &Schema,
+    name: &str,
+    definition: Option<&Schema>,
+) -> Result<Schema, Error> {
     let new = reshaped::<New>(&old.alter().retain_indexes(|_| false).build()?)?;
+    let new = definition.map_or_else(|| new.clone(), |definition| with_collations_of(definition, &new, 1));
     let kept = old
         .index_specs()
         .into_iter()
-        .chain(unique.to_vec())
+        .chain(definition.into_iter().flat_map(Schema::index_specs).filter(|index| index.is_unique))
         .filter(|of| of.attributes().all(|name| new.place_of(name).is_some()));
     kept.fold(new.alter(), |schema, index| schema.unindex(&index.name).index_spec(index))
         .migration(name)
@@ -57,13 +66,12 @@ pub(super) async fn apply(
     definition: &Schema,
     listed: &[Migration],
 ) -> Result<Schema, Error> {
-    let (table, mut unique) = (definition.name(), definition.index_specs());
-    unique.retain(|index| index.is_unique);
+    let table = definition.name();
     loop {
         let schema = Schema::clone(&catalog.open_anywhere(table).await?.schema());
         let Some((next, later)) = pending(&schema, listed)?.split_first() else { return Ok(schema) };
         // The last one also builds the unique indexes, so that a renamed field is never without its constraint.
-        (next.convert)(catalog.clone(), schema, if later.is_empty() { &unique } else { &[] }).await?;
+        (next.convert)(catalog.clone(), schema, later.is_empty().then_some(definition)).await?;
         tracing::info!(table, migration = next.name, "migration applied");
     }
 }

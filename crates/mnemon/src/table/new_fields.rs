@@ -6,14 +6,15 @@
 use std::sync::Arc;
 
 use mnemon_table::query::Query;
-use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, write_as};
+use mnemon_table::schema::{Attribute, AttributeType, Schema};
 use mnemon_table::{Catalog, Column, Reshape, TableError as Error};
 use mnemon_term::{Record, RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::layout::{decode, order_of};
-use crate::node::transform::read_order;
+use super::opening::with_collations_of;
+use crate::field_info::fields_of;
+use crate::layout::Layout;
 use crate::shape::sample_with_fields;
 
 /// Appends `fields` of `T`, with their defaults, to the records of the table whose schema is `old`.
@@ -30,7 +31,7 @@ pub(super) async fn add_fields<T>(
 where
     T: Serialize + DeserializeOwned + 'static,
 {
-    let schema = extended(old, fields, definition)?;
+    let schema = with_collations_of(definition, &extended(old, fields, definition)?, old.arity());
     let defaults = constant_defaults::<T>(catalog, old, &schema).await;
     let schema = match &defaults {
         Ok(defaults) => schema.with_defaults(
@@ -45,12 +46,11 @@ where
         Err(Error::Term(_)) => schema,
         Err(error) => return Err(error.clone()),
     };
-    let source = old.clone();
-    let (read_in, write_in) = (read_order::<T>(old)?, write_order::<T>(&schema)?);
+    let (arity, (source, target)) = (old.arity(), layouts::<T>(old, &schema)?);
     let append = move |record: RecordRef<'_>| {
-        let extended = write_as(&decode::<T>(record, &source, read_in.as_deref())?, write_in.as_deref())?;
+        let extended = target.write(&source.read::<T>(record, None)?)?;
         // The existing attributes may have fields that `T` does not know, so they are copied unchanged.
-        Ok(Record::new(record.iter().chain(extended.as_ref().iter().skip(source.arity())))?)
+        Ok(Record::new(record.iter().chain(extended.as_ref().iter().skip(arity)))?)
     };
     let refusal = match catalog.transform_from(old.clone(), schema.clone(), append).await {
         Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
@@ -63,8 +63,8 @@ where
     catalog.reshape_table(old.clone(), schema, reshape).await.map(drop)
 }
 
-fn write_order<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Arc<FieldOrder>>, Error> {
-    order_of::<T>(schema).map_err(|misfit| misfit.into_error(schema.name()))
+fn layouts<T: DeserializeOwned>(old: &Schema, new: &Schema) -> Result<(Layout, Layout), Error> {
+    Ok((Layout::for_reading::<T>(old)?, Layout::new::<T>(new, fields_of::<T>(&[]))?))
 }
 
 /// Returns `old` with an attribute appended for each of `fields`. Their defaults are nil.
@@ -92,22 +92,21 @@ async fn constant_defaults<T>(
 where
     T: Serialize + DeserializeOwned,
 {
-    let (name, read_in) = (old.name(), read_order::<T>(old)?);
-    let write_in = write_order::<T>(schema)?;
+    let (name, (source, target)) = (old.name(), layouts::<T>(old, schema)?);
     let stored = catalog.table_anywhere(name)?.select(&Query::all().limit(1)).await?.pop();
     let evaluate = || {
         let value: T = match &stored {
             Some(stored) if stored.record().arity() != old.arity() => {
                 return Err(Error::Transforming(name.to_owned()));
             }
-            Some(stored) => decode(stored.record(), old, read_in.as_deref())?,
+            Some(stored) => source.read(stored.record(), None)?,
             None => sample_with_fields(&old.field_names()).ok_or_else(|| {
                 mnemon_term::Error::Shape(
                     "the table is empty, and the type rejects a sample of its old fields".to_owned(),
                 )
             })?,
         };
-        Ok(write_as(&value, write_in.as_deref())?.as_ref().to_terms()?.split_off(old.arity()))
+        Ok(target.write(&value)?.as_ref().to_terms()?.split_off(old.arity()))
     };
     Ok(evaluate()?
         .into_iter()

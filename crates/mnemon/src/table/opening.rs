@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_table::schema::{Kind, Schema};
+use mnemon_table::schema::{IndexSpec, Kind, Schema};
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,8 +13,8 @@ use super::differences::{self, OnDifference, Setting};
 use super::migrations::{self, Migration};
 use super::new_fields::add_fields;
 use crate::decode_sample::DecodeSample;
-use crate::layout::{LayoutMismatch, order_of, unknown_attributes};
-use crate::shape::{Shape, shape_of};
+use crate::field_info::FieldInfo;
+use crate::layout::{Layout, LayoutMismatch, order_of, unknown_attributes};
 use crate::spans;
 
 /// The parts of a definition that matter only if the table exists.
@@ -25,6 +25,7 @@ pub(super) struct OpenOptions {
     /// The other settings that were set explicitly. An existing table may have any value for the rest.
     pub(super) explicit: BTreeSet<Setting>,
     pub(super) on_difference: OnDifference,
+    pub(super) removes_undeclared: bool,
     pub(super) migrations: Vec<Migration>,
 }
 
@@ -36,6 +37,7 @@ pub(super) async fn open<T>(
     catalog: &Arc<Catalog>,
     definition: &Schema,
     options: &OpenOptions,
+    fields: &Arc<[FieldInfo]>,
 ) -> Result<Table<T>, Error>
 where
     T: Serialize + DeserializeOwned + 'static,
@@ -55,7 +57,7 @@ where
     let mut differences =
         Vec::from_iter(options.explicit.iter().filter_map(|of| of.compare(definition, &schema)));
     options.on_difference.check(&schema, &differences)?;
-    if !options.migrations.is_empty() || !schema.migrations().is_empty() && shape_of::<T>() != Shape::Open {
+    if !options.migrations.is_empty() || !schema.migrations().is_empty() && !fields.is_empty() {
         schema = migrations::apply(catalog, definition, &options.migrations).await?;
     }
     match order_of::<T>(&schema) {
@@ -67,12 +69,10 @@ where
         // A partition that is down must not keep the program from starting.
         Ok(_) => DecodeSample::anywhere::<T>(&table).await.unwrap_or_default().check(name)?,
     }
-    for index in definition.index_specs().into_iter().filter(|index| !schema.has_index(index)) {
-        match catalog.add_index(name, index).await {
-            Ok(()) | Err(Error::IndexExists { .. }) => {}
-            Err(error) => return Err(error),
-        }
+    if options.removes_undeclared {
+        schema = remove_undeclared(catalog, definition, schema).await?;
     }
+    add_indexes(catalog, definition, &schema).await?;
     if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
         catalog.change_table_ttl(name, Some(ttl)).await?;
     }
@@ -81,12 +81,25 @@ where
     }
     let table = catalog.table_anywhere(name)?;
     table.refresh_info().await;
-    let opened = Table::of(catalog, table)?;
+    let opened = Table::of(catalog, table, fields.clone())?;
     if opened.schema().migrations() != schema.migrations() {
         return Err(Error::Transforming(name.to_owned()));
     }
     for difference in &differences {
         tracing::warn!(table = name, %difference, "a setting was not applied; see `TableBuilder::on_difference`");
+    }
+    let is_left = |setting: &Setting| match setting {
+        Setting::Ttl => definition.ttl_ms().is_none(),
+        _ => !undeclared_unique_indexes(definition, &schema).is_empty(),
+    };
+    let left = [Setting::Ttl, Setting::Unique]
+        .into_iter()
+        .filter(|setting| !options.removes_undeclared && is_left(setting));
+    for difference in
+        left.filter_map(|setting| setting.compare(definition, &schema)).chain(opened.stale_order()?)
+    {
+        tracing::warn!(table = name, %difference, "the table differs from its definition");
+        differences.push(difference);
     }
     if let attributes @ [_, ..] = unknown_attributes::<T>(&schema).as_slice() {
         tracing::warn!(
@@ -96,6 +109,76 @@ where
         );
     }
     Ok(Table { differences: differences.into(), ..opened })
+}
+
+fn undeclared_unique_indexes(definition: &Schema, table: &Schema) -> Vec<IndexSpec> {
+    // An older program cannot declare an index on a field that it does not know.
+    let is_known = |index: &IndexSpec| index.attributes().all(|name| definition.place_of(name).is_some());
+    table
+        .index_specs()
+        .into_iter()
+        .filter(|index| index.is_unique && !definition.has_index(index) && is_known(index))
+        .collect()
+}
+
+/// Removes the unique indexes and the time to live that the definition lacks. Returns the schema without those indexes.
+async fn remove_undeclared(
+    catalog: &Catalog,
+    definition: &Schema,
+    mut table: Schema,
+) -> Result<Schema, Error> {
+    for index in undeclared_unique_indexes(definition, &table) {
+        match catalog.del_table_index(table.name(), &index.name).await {
+            Ok(()) | Err(Error::NoIndex { .. }) => table = table.alter().unindex(&index.name).build()?,
+            Err(error) => return Err(error),
+        }
+    }
+    if definition.ttl_ms().is_none() && table.ttl_ms().is_some() {
+        catalog.change_table_ttl(table.name(), None).await?;
+    }
+    Ok(table)
+}
+
+/// Adds the indexes that the table lacks. An attribute that had no index first gets the collation of its type.
+async fn add_indexes(catalog: &Arc<Catalog>, definition: &Schema, table: &Schema) -> Result<(), Error> {
+    let stale = |name: &str| {
+        let (place, wanted) = (table.place_of(name)?, definition.collation(definition.place_of(name)?));
+        let is_stale = !table.is_sorted_by(place) && !table.collation(place).covers(wanted);
+        is_stale.then(|| (name.to_owned(), wanted.clone()))
+    };
+    for index in definition.index_specs().into_iter().filter(|index| !table.has_index(index)) {
+        let collations = Vec::from_iter(index.attributes().filter_map(stale));
+        if !collations.is_empty() {
+            catalog.change_collations(table.name(), &collations).await?;
+        }
+        match catalog.add_index(table.name(), index).await {
+            Ok(()) | Err(Error::IndexExists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Gives a schema the collations of the type's fields, unless the cluster's format level is too low.
+pub(crate) async fn collated<T: DeserializeOwned>(
+    catalog: &Catalog,
+    schema: Schema,
+    fields: &Arc<[FieldInfo]>,
+) -> Result<Schema, Error> {
+    let collated = Layout::new::<T>(&schema, fields.clone())?.collate(&schema);
+    let is_allowed = !collated.is_collated() || catalog.allows_collations(schema.placement()).await?;
+    Ok(if is_allowed { collated } else { schema })
+}
+
+/// Gives the attributes of `schema` from position `first` on the collations that they have in a definition.
+pub(super) fn with_collations_of(definition: &Schema, schema: &Schema, first: usize) -> Schema {
+    schema.with_collations(|place| {
+        let defined = definition.place_of(schema.attributes()[usize::from(place)].name());
+        defined
+            .filter(|_| usize::from(place) >= first)
+            .map_or(schema.collation(place), |at| definition.collation(at))
+            .clone()
+    })
 }
 
 /// Creates a table on the nodes selected by its placement.

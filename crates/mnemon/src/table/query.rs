@@ -1,18 +1,19 @@
 //! Multi-record reads: ranges, indexes, patterns, queries and folds.
 
+use std::borrow::Cow;
 use std::pin::pin;
 
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use mnemon_table::query::{Condition, Pattern, Query, Test};
-use mnemon_table::{RecordScan, TableError as Error};
-use mnemon_term::RecordRef;
+use mnemon_table::{Object, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::budget;
-use crate::codec::{self, DecodeErrors};
 use crate::range::IntoKeyRange;
+use crate::search::{Search, stale_key_order};
+use crate::skipping::Skipping;
+use crate::{budget, codec, streams};
 
 /// All records of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct Snapshot<T> {
 /// Multi-record reads. Each reads a snapshot, so it does not see concurrent commits. A read may fail with
 /// [`Error::SnapshotExpired`] if it takes longer than a minute or if concurrent writes exceed 1 GiB.
 ///
-/// Records that cannot be decoded as `T` are skipped and logged; [`unreadable`](Self::unreadable) lists them.
+/// Records that cannot be decoded as `T` are skipped, logged and counted; [`unreadable`](Self::unreadable) lists them.
 /// The read fails with [`Error::Term`] only if none of the matching records can be decoded.
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the records in a key range, in key order. `ordered_set` only. O(log n + records).
@@ -51,10 +52,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
-        budget::consume().await;
-        let work =
-            pin!(async move { self.values(&self.table.range(&keys.into_key_range().bounds()?).await?) });
-        self.traced("range", work).await
+        self.search("range", Search::range(self, keys.into_key_range().bounds()?)?).await
     }
 
     /// Returns the records whose indexed attribute equals `value`. As with keys, 1 equals 1.0 only in an
@@ -70,12 +68,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
-        budget::consume().await;
-        let work = pin!(async move {
-            let value = codec::term(value)?;
-            self.values(&self.table.index_read(attribute, &value).await?)
-        });
-        self.traced("index_read", work).await
+        self.search("index_read", Search::index(self, attribute, codec::term(value)?)?).await
     }
 
     /// Returns the records that match a pattern. Uses the key or an index if the pattern binds one; otherwise
@@ -98,9 +91,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
-        budget::consume().await;
-        let work = pin!(async move { self.values(&self.table.match_object(pattern).await?) });
-        self.traced("match_object", work).await
+        self.search("match_object", Search::Match(pattern)).await
     }
 
     /// Returns the records that match a query. Uses the key or an index if the condition allows it; otherwise
@@ -141,9 +132,24 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "find")]
     #[doc(alias = "where")]
     pub async fn select(&self, query: &Query) -> Result<Vec<T>, Error> {
+        self.search("select", Search::select(self, Cow::Borrowed(query))?).await
+    }
+
+    async fn search(&self, operation: &'static str, mut search: Search<'_>) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        let work = pin!(async move { self.values(&self.table.select(query).await?) });
-        self.traced("select", work).await
+        let work = pin!(async move {
+            let (mut skipping, wanted) = (Skipping::new(self), search.limit());
+            loop {
+                let (found, mut limit) = (search.run(&self.table, None).await?, search.limit());
+                match skipping.fill(&found, wanted, &mut limit) {
+                    Some(values) => {
+                        return skipping.end().map(|()| values.into_iter().map(|(_, value)| value).collect());
+                    }
+                    None => search = search.with_limit(limit),
+                }
+            }
+        });
+        self.traced(operation, work).await
     }
 
     /// Parses a query in the match language described in `docs/match.md`.
@@ -151,7 +157,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// [`Error::BadQuery`].
     pub fn query(&self, condition: &str) -> Result<Query, Error> {
-        Query::from_json(condition.as_bytes(), &self.table.schema())
+        let schema = self.table.schema();
+        let query = Query::from_json(condition.as_bytes(), &schema)?;
+        let Some(layout) = self.layout_if_collated(&schema) else { return Ok(query) };
+        query.compared_by(&schema, |place| Some(layout.field_at(place)?.comparison_in(&schema, place)))
     }
 
     /// Creates a condition on the named attribute, for use in a [`Query`].
@@ -188,16 +197,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
         let work = pin!(async move {
-            let mut readable = DecodeErrors::default();
-            let fold = self.table.fold_objects(start, |sum, object| {
-                match readable.take(self.value(object.version(), object.record())) {
-                    Some(value) => step(sum, value),
-                    None => sum,
+            let mut skipping = Skipping::new(self);
+            let mut add = |sum, object: &Object| match skipping.decode(object) {
+                Some(value) => step(sum, value),
+                None => sum,
+            };
+            let sum = match stale_key_order(self) {
+                None => self.table.fold_objects(start, add).await?,
+                Some(order) => {
+                    let (mut objects, mut sum) = (streams::in_key_order(self.table.clone(), order), start);
+                    while let Some(object) = objects.try_next().await? {
+                        sum = add(sum, &object);
+                    }
+                    sum
                 }
-            });
-            let sum = fold.await?;
-            readable.end(&self.table)?;
-            Ok(sum)
+            };
+            skipping.end().map(|()| sum)
         });
         self.traced("fold", work).await
     }
@@ -208,16 +223,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// A record that is not a `T` yields [`Error::Term`], and the stream continues. Any other error ends it, for
     /// example if the table moves or is transformed.
     pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
-        let next = |mut scan: RecordScan| async {
-            budget::consume().await;
-            let page = crate::spans::slow("stream", None, scan.next_page()).await?;
-            Ok::<_, Error>(page.map(|page| (stream::iter(page).map(Ok::<_, Error>), scan)))
+        let objects = match stale_key_order(self).filter(|_| self.table.schema().partitions().is_none()) {
+            None => streams::scan(self.table.clone(), Query::all()),
+            Some(order) => streams::in_key_order(self.table.clone(), order),
         };
-        let (objects, table) =
-            (stream::try_unfold(RecordScan::new(self.table.clone()), next).try_flatten(), self.clone());
-        objects
-            .boxed()
-            .map(move |object| object.and_then(|object| table.value(object.version(), object.record())))
+        let table = self.clone();
+        objects.map(move |object| table.decode(&object?))
     }
 
     /// Returns all records and the commit clock at which they were read. O(n).
@@ -227,16 +238,16 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
         let work = pin!(async move {
-            let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());
-            let visited = self.table.visit_snapshot(|page| {
-                for row in page {
-                    let value = |body| self.value(row.version(), RecordRef::trusted(body));
-                    records.extend(codec::bodies(row).filter_map(|body| readable.take(value(body))));
-                }
-            });
-            let clock = visited.await?;
-            readable.end(&self.table)?;
-            Ok(Snapshot { clock, records })
+            let (mut objects, mut skipping) = (Vec::new(), Skipping::new(self));
+            let clock = self
+                .table
+                .visit_snapshot(|page| objects.extend(page.iter().flat_map(Object::all_in)))
+                .await?;
+            if let Some(order) = stale_key_order(self) {
+                streams::sort_by_key(&mut objects, &order);
+            }
+            let records = objects.into_iter().filter_map(|object| skipping.decode(&object)).collect();
+            skipping.end().map(|()| Snapshot { clock, records })
         });
         self.traced("snapshot", work).await
     }

@@ -3,12 +3,15 @@
 use std::pin::pin;
 use std::ptr;
 
+use futures_util::future::try_join_all;
 use mnemon_table::TableError as Error;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::{budget, codec};
+use crate::budget;
+
+const CONCURRENT_READS: usize = 256;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the record stored under `key`. In a bag, returns the oldest one.
@@ -21,6 +24,23 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.read_key("read", key, || self.dirty_read(key), |found| found.into_iter().next()).await
     }
 
+    /// Returns the record of each key, in the order of the keys. The reads run concurrently, and each sees the latest
+    /// write of its key. To read all keys at the same instant, use a transaction.
+    ///
+    /// # Errors
+    /// See [`Table`] for the errors common to all methods.
+    #[doc(alias = "get_many")]
+    #[doc(alias = "mget")]
+    pub async fn read_many(&self, keys: impl IntoIterator<Item: Serialize>) -> Result<Vec<Option<T>>, Error> {
+        let keys = Vec::from_iter(keys);
+        let mut records = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(CONCURRENT_READS) {
+            let reads = Vec::from_iter(keys.iter().map(|key| self.read(key)));
+            records.extend(try_join_all(reads).await?);
+        }
+        Ok(records)
+    }
+
     /// Returns whether a record exists for `key`.
     ///
     /// # Errors
@@ -29,9 +49,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "exists")]
     #[doc(alias = "member")]
     pub async fn contains_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
-        let in_replica = || match codec::row(&self.table, key)? {
+        let in_replica = || match self.keys().row(&self.table, key)? {
             Some(_) => Ok(true),
-            None => self.check_key(&codec::term(key)?).map(|()| false),
+            None => self.check_key(&self.keys().term(key)?).map(|()| false),
         };
         self.read_key("contains_key", key, in_replica, |found| !found.is_empty()).await
     }
@@ -41,7 +61,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "get_all")]
-    #[doc(alias = "get_many")]
     pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         self.read_key("lookup", key, || self.dirty_lookup(key), |found| found).await
     }
@@ -89,11 +108,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads the records under `key` from a node that has a replica.
     #[cold]
     async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        let key = codec::term(key)?;
+        let key = self.keys().term(key)?;
         let found = self.table.with_current_schema(|| self.table.lookup(&key)).await?;
         if found.is_empty() {
             self.check_key(&key)?;
         }
-        found.iter().map(|object| self.value(object.version(), object.record())).collect()
+        found.iter().map(|object| self.decode(object)).collect()
     }
 }

@@ -1,14 +1,16 @@
 //! Step-by-step key traversal.
 
+use std::ops::Bound;
 use std::pin::pin;
 
-use mnemon_table::TableError as Error;
-use mnemon_term::{Term, from_term};
+use mnemon_table::{KeyRange, TableError as Error};
+use mnemon_term::{Term, TermRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::{budget, codec};
+use crate::search::{Search, stale_key_order};
+use crate::{Transaction, budget, codec, keys};
 
 /// Key traversal. Each call reads the current state, so a traversal is not a consistent snapshot unless it
 /// runs in a transaction ([`Transaction::next`](crate::Transaction::next)).
@@ -19,7 +21,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// [`Error::Term`] when the key is not a `K`.
     pub async fn first<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
         budget::consume().await;
-        let work = pin!(async move { key(self.table.first().await?) });
+        let work = pin!(async move { self.step(Direction::Forward, None, None).await });
         self.traced("first", work).await
     }
 
@@ -29,7 +31,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as [`first`](Self::first).
     pub async fn last<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
         budget::consume().await;
-        let work = pin!(async move { key(self.table.last().await?) });
+        let work = pin!(async move { self.step(Direction::Backward, None, None).await });
         self.traced("last", work).await
     }
 
@@ -44,7 +46,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
         budget::consume().await;
-        let work = pin!(async move { key(self.table.next(&codec::term(after)?).await?) });
+        let work = pin!(async move { self.step(Direction::Forward, Some(codec::term(after)?), None).await });
         self.traced("next", work).await
     }
 
@@ -57,12 +59,57 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
         budget::consume().await;
-        let work = pin!(async move { key(self.table.prev(&codec::term(before)?).await?) });
+        let work =
+            pin!(async move { self.step(Direction::Backward, Some(codec::term(before)?), None).await });
         self.traced("prev", work).await
     }
 }
 
-/// Decodes a key into a Rust value.
-pub(crate) fn key<K: DeserializeOwned>(key: Option<Term>) -> Result<Option<K>, Error> {
-    Ok(key.map(|term| from_term(&term)).transpose()?)
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Direction {
+    Forward,
+    Backward,
+}
+
+impl<T> Table<T> {
+    /// The key that follows `start` in a direction, or the first one in that direction.
+    pub(crate) async fn step<K: DeserializeOwned>(
+        &self,
+        direction: Direction,
+        start: Option<Term>,
+        within: Option<&Transaction>,
+    ) -> Result<Option<K>, Error> {
+        // A range also allows for a start that the key's `#[serde(with)]` rounds.
+        let may_round = self.keys().form.is_some() && self.table.kind() == crate::Kind::OrderedSet;
+        let key = if may_round || stale_key_order(self).is_some() {
+            let (start, reverse) =
+                (start.map_or(Bound::Unbounded, Bound::Excluded), direction == Direction::Backward);
+            let (from, to) = if reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
+            let search = Search::range(self, KeyRange { from, to, limit: Some(1), reverse })?;
+            let found = Box::pin(search.run(&self.table, within)).await?;
+            found.first().and_then(|object| object.record().key()).map(TermRef::to_term).transpose()?
+        } else {
+            let start = start.map(|key| keys::stored(key, self.keys().form));
+            step_in_stored_order(&self.table, direction, start.as_ref(), within).await?
+        };
+        key.map(|key| self.keys().decode(&key)).transpose()
+    }
+}
+
+async fn step_in_stored_order(
+    table: &mnemon_table::Table,
+    direction: Direction,
+    start: Option<&Term>,
+    within: Option<&Transaction>,
+) -> Result<Option<Term>, Error> {
+    match (direction, start, within.map(Transaction::untyped)) {
+        (Direction::Forward, None, None) => table.first().await,
+        (Direction::Backward, None, None) => table.last().await,
+        (Direction::Forward, Some(key), None) => table.next(key).await,
+        (Direction::Backward, Some(key), None) => table.prev(key).await,
+        (Direction::Forward, None, Some(within)) => within.first(table).await,
+        (Direction::Backward, None, Some(within)) => within.last(table).await,
+        (Direction::Forward, Some(key), Some(within)) => within.next(table, key).await,
+        (Direction::Backward, Some(key), Some(within)) => within.prev(table, key).await,
+    }
 }

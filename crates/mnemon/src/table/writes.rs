@@ -8,15 +8,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use mnemon_store::{StoreError, When};
+use mnemon_store::When;
 use mnemon_table::schema::{Consistency, Kind};
 use mnemon_table::{Catalog, Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::rebuild::check_unique_values;
 use super::{Table, delete_op, removed, to_ms};
 use crate::encoded::Encoded;
-use crate::{Transaction, budget, codec};
+use crate::{Transaction, budget};
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Writes a record, replacing any record with the same key. In a bag, adds the record unless an equal one
@@ -83,21 +84,72 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             }
             let key_of = |record| self.reencoding_now(|| self.encode(record)?.key());
             let key = &key_of(current)?;
-            if *key != key_of(new)? {
+            if self.table.key_bytes(key) != self.table.key_bytes(&key_of(new)?) {
                 let cause = "`compare_and_swap` needs two records with the same key".to_owned();
                 return Err(Error::BadRecord { table: self.name(), cause });
             }
             let swap = |transaction| async move {
                 let transaction = Transaction::new(transaction);
-                let is_current = transaction.read(self, key).await?.as_ref() == Some(current);
+                let is_current = transaction.read_stored_key(self, key).await?.as_ref() == Some(current);
                 if is_current {
                     transaction.write(self, new).await?;
                 }
                 Ok(is_current)
             };
-            self.catalog.upgrade().ok_or(StoreError::Closed)?.transaction(swap).await
+            self.catalog()?.transaction(swap).await
         });
         self.traced("compare_and_swap", work).await
+    }
+
+    /// Atomically changes the record under `key`, and returns the new record, or `None` if there is none. If another
+    /// writer interferes, `change` is called again with its record.
+    ///
+    /// The table's time to live applies. If it has none, the record keeps the time that it had left.
+    ///
+    /// # Errors
+    /// [`Error::BadRecord`] if `change` alters the key; [`Error::Unsupported`] in a bag or an eventual table; the errors
+    /// of a [transaction](crate::Node::transaction).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[derive(mnemon::Record, serde::Serialize, serde::Deserialize)]
+    /// # struct Cart { id: u32, items: Vec<String> }
+    /// # let node = mnemon::Node::builder().start().await?;
+    /// # let carts = node.define::<Cart>("carts").await?;
+    /// carts.write(&Cart { id: 7, items: Vec::new() }).await?;
+    /// let cart = carts.update(&7, |cart| cart.items.push("tea".into())).await?;
+    /// assert!(cart.is_some_and(|cart| cart.items == ["tea"]));
+    /// # Ok(()) }
+    /// ```
+    #[doc(alias = "modify")]
+    pub async fn update<K: Serialize + ?Sized>(
+        &self,
+        key: &K,
+        change: impl Fn(&mut T),
+    ) -> Result<Option<T>, Error> {
+        budget::consume().await;
+        if self.table.kind() == Kind::Bag {
+            let cause = "a key of a bag has no single record to update; use a transaction";
+            return Err(Error::Unsupported { table: self.name(), cause });
+        }
+        let (catalog, key, change) = (self.catalog()?, &self.keys().term(key)?, &change);
+        let update = |transaction| async move {
+            let transaction = Transaction::new(transaction);
+            let Some(mut record) = transaction.read_stored_key(self, key).await? else { return Ok(None) };
+            change(&mut record);
+            if self.table.key_bytes(&self.reencoding_now(|| self.encode(&record)?.key())?)
+                != self.table.key_bytes(key)
+            {
+                let cause = "`update` must not change the key of a record".to_owned();
+                return Err(Error::BadRecord { table: self.name(), cause });
+            }
+            // A change of the expiry conflicts with the read above.
+            let has_default = self.table.default_expires_at().is_some();
+            let ttl_ms = if has_default { None } else { self.table.time_to_live_ms(key.clone()).await? };
+            self.reencoding(|| transaction.put(self, &record, ttl_ms)).await?;
+            Ok(Some(record))
+        };
+        self.traced("update", pin!(catalog.transaction(update))).await
     }
 
     /// Deletes all records under `key`. Returns whether there were any.
@@ -109,13 +161,14 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         budget::consume().await;
         let delete = || async {
-            let (version, bytes) = (self.version(), codec::key_bytes(&self.table, key)?);
+            let version = self.version();
+            let bytes = self.keys().bytes(version, key)?;
             // Await in a separate statement, so that the temporary operation is not borrowed across the await.
             let verdict = version.submit(&delete_op(&bytes));
             let any = match verdict.await {
                 Ok(outcome) => removed(&self.accepted(outcome)?),
                 Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
-                    version.delete(&codec::term(key)?).await?
+                    version.delete(&self.keys().term(key)?).await?
                 }
                 Err(error) => return Err(error),
             };
@@ -154,7 +207,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ) -> Result<i64, Error> {
         budget::consume().await;
         let update = || async {
-            let (version, place, key) = (self.version(), self.place_of(attribute)?, codec::term(key)?);
+            let (version, place, key) = (self.version(), self.place_of(attribute)?, self.keys().term(key)?);
             self.check_key(&key)?;
             version.update_counter(&key, place, by).await
         };
@@ -174,16 +227,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.traced("clear", work).await
     }
 
-    async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
+    pub(crate) async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
         budget::consume().await;
         let put = || async {
             let (version, encoded) = (self.version(), self.encode(value)?);
-            let merger =
-                encoded.merger.as_ref().filter(|_| when == When::Always && version.kind() != Kind::Bag);
-            let Some(merger) = merger else {
+            if self.has_stale_unique_index(&encoded) {
+                return write_in_transaction(self.catalog()?, &self.table, &encoded, (ttl_ms, when)).await;
+            }
+            if when != When::Always || !encoded.needs_merge() || version.kind() == Kind::Bag {
                 return version.write_if(encoded.prepared(), ttl_ms, when).await;
-            };
-            if let Some(when) = merger.condition(version)
+            }
+            if let Some(when) = encoded.merge_condition(version)
                 && version.write_if(encoded.prepared(), ttl_ms, when).await?
             {
                 return Ok(true);
@@ -214,14 +268,33 @@ fn merge_and_write<'w>(
             let merged = Prepared::new(encoded.schema_epoch, merged.as_ref());
             return table.write_if(merged, ttl_ms, When::Always).await.map(drop);
         };
+        write_in_transaction(catalog, table, encoded, (ttl_ms, When::Always)).await.map(drop)
+    })
+}
+
+/// Writes a record after reading the stored ones that it must be merged with or checked against.
+fn write_in_transaction<'w>(
+    catalog: Arc<Catalog>,
+    table: &'w mnemon_table::Table,
+    encoded: &'w Encoded<'_>,
+    (ttl_ms, when): (Option<u64>, When),
+) -> BoxFuture<'w, Result<bool, Error>> {
+    Box::pin(async move {
         let replace = |transaction: mnemon_table::Transaction| async move {
-            let stored = transaction.read(table, key).await?;
+            let stored = transaction.read(table, &encoded.key()?).await?;
+            if when == When::Absent && stored.is_some() {
+                return Ok(false);
+            }
             let schema_epoch = table.schema_epoch();
             if table.shape() != encoded.shape || encoded.shape % 2 == 1 {
                 return Err(Error::Transforming(table.name()));
             }
             let merged = encoded.merged_with(stored.as_ref())?;
-            transaction.write_with_ttl(table, Prepared::new(schema_epoch, merged.as_ref()), ttl_ms).await
+            check_unique_values(&transaction, table, encoded).await?;
+            transaction
+                .write_with_ttl(table, Prepared::new(schema_epoch, merged.as_ref()), ttl_ms)
+                .await
+                .map(|()| true)
         };
         catalog.transaction(replace).await
     })
@@ -230,9 +303,9 @@ fn merge_and_write<'w>(
 /// Deletes a record that equals `encoded`, apart from unknown fields.
 async fn delete_matching(table: &mnemon_table::TableVersion, encoded: &Encoded<'_>) -> Result<bool, Error> {
     let mut any = table.delete_object(encoded.prepared()).await?;
-    while !any && encoded.merger.is_some() {
+    while !any && encoded.has_synonyms() {
         let stored = table.lookup(&encoded.key()?).await?;
-        let Some(stored) = stored.iter().find(|stored| encoded.matches(stored)) else { break };
+        let Some(stored) = encoded.find_in(&stored) else { break };
         any = table.delete_object(Prepared::new(encoded.schema_epoch, stored.record())).await?;
     }
     Ok(any)

@@ -147,3 +147,21 @@ async fn try_fetch_returns_each_caller_the_error_of_its_own_loader() {
     let fetch = |rows| table.try_fetch(&1, async move { Err(Error::TooLarge(rows)) });
     assert_eq!(tokio::join!(fetch(1), fetch(2)), (Err(Error::TooLarge(1)), Err(Error::TooLarge(2))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hung_load_blocks_its_key_only_while_its_first_callers_wait() {
+    let node = node().await;
+    let prices = node.create_table::<(u32, u32)>("prices").await.unwrap();
+    let within = |seconds, price: Option<u32>| {
+        let loader = async move {
+            let Some(price) = price else { return std::future::pending().await };
+            Ok::<_, Error>(Load::Commit((1, price)))
+        };
+        tokio::time::timeout(Duration::from_secs(seconds), prices.fetch(&1, loader))
+    };
+    // Somebody waits all the time, as in a busy service.
+    let first_and_third = async { (within(1, None).await.is_err(), within(60, Some(3)).await) };
+    let ((has_timed_out, third), second) = tokio::join!(biased; first_and_third, within(2, Some(2)));
+    assert!(has_timed_out && second.is_err());
+    assert_eq!(third, Ok(Ok((1, 3))));
+}

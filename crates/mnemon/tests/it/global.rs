@@ -85,9 +85,12 @@ async fn a_global_server_fails_over_when_its_node_stops_or_is_lost() {
     lost.shutdown().await;
 }
 
-async fn tree(node: &Node) -> String {
+async fn http_get(node: &Node, route: &str) -> String {
     let mut stream = TcpStream::connect(node.http_addr().unwrap()).await.unwrap();
-    stream.write_all(b"GET /api/v1/tree HTTP/1.0\r\nHost: localhost\r\n\r\n").await.unwrap();
+    stream
+        .write_all(format!("GET /api/v1/{route} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
+        .await
+        .unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     answer
@@ -106,7 +109,7 @@ async fn the_api_of_each_node_lists_global_names_and_groups() {
     let until = Instant::now() + LIMIT;
     for node in &nodes {
         loop {
-            let tree = tree(node).await;
+            let tree = http_get(node, "tree").await;
             if listed.iter().all(|part| tree.contains(part)) {
                 break;
             }
@@ -114,4 +117,34 @@ async fn the_api_of_each_node_lists_global_names_and_groups() {
         }
     }
     stop(nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_global_server_outlasts_more_failures_than_the_restart_limit() {
+    let node = crate::node().await;
+    supervise(&node).await.unwrap();
+    for _ in 0..6 {
+        assert_eq!(ask(&node).await, node.name());
+        let server = node.system().whereis("global:where").unwrap();
+        node.system().exit(server, ExitReason::Kill);
+        node.system().watch(server).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_supervisor_that_gives_up_and_a_locked_out_handle_raise_alarms() {
+    let node = Node::builder().http(([127, 0, 0, 1], 0).into()).start().await.unwrap();
+    let child = mnemon::otp::ChildSpec::process("mailer", "test", |_| async { ExitReason::error("refused") });
+    SupervisorSpec::new(Strategy::OneForOne).child(child).start(node.system()).await.unwrap();
+    let prices = || node.open_or_create::<(u32, u32)>("prices");
+    let old = prices().await.unwrap();
+    prices().migration("cents", |price: (u32, u32)| price).await.unwrap();
+    assert!(old.write(&(1, 1)).await.is_err());
+    let (until, mut polls) = (Instant::now() + LIMIT, tokio::time::interval(Duration::from_millis(100)));
+    for name in ["supervisor_stopped", "locked_out"] {
+        while !http_get(&node, "alarms").await.contains(name) {
+            assert!(polls.tick().await < until, "{name}");
+        }
+    }
+    node.shutdown().await;
 }

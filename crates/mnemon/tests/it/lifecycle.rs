@@ -144,3 +144,23 @@ async fn a_node_restarts_while_its_old_table_handles_exist() {
     }
     cluster.shutdown().await;
 }
+
+#[test]
+fn writes_fail_after_the_runtime_of_their_node_has_ended() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (node, tables) = runtime().block_on(async {
+        let node =
+            Node::builder().data(crate::directory("ended-runtime")).secret("a secret that is long enough");
+        let node = node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap();
+        let table = |name| node.open_or_create::<(u32, u32)>(name).disc(Durability::Commit);
+        let tables = [table("local").await.unwrap(), table("all").copies(Placement::All).await.unwrap()];
+        (node, tables)
+    });
+    assert!(node.ready().unwrap_err().to_string().contains("runtime"));
+    runtime().block_on(async {
+        for table in tables {
+            let written = tokio::time::timeout(Duration::from_secs(30), table.write(&(1, 1))).await;
+            assert!(written.unwrap().is_err(), "{}", table.name());
+        }
+    });
+}

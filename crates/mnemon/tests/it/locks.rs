@@ -55,3 +55,54 @@ async fn a_leader_that_is_cut_off_stops_before_the_next_one_starts() {
     candidates.shutdown().await;
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_step_of_the_clock_does_not_elect_a_second_leader() {
+    let (node, clock) = crate::node_at(1).await;
+    let (locks, office, lease) =
+        (node.locks("locks").await.unwrap(), Mutex::new(()), Duration::from_secs(10));
+    let (elected, mut has_stepped) = (tokio::sync::Notify::new(), false);
+    let first = locks.lead("scheduler", lease, |_| {
+        let (held, is_reelected) = (office.try_lock().unwrap(), std::mem::replace(&mut has_stepped, true));
+        clock.advance(3_600_000);
+        elected.notify_one();
+        async move {
+            if !is_reelected {
+                std::future::pending::<()>().await;
+            }
+            drop(held);
+        }
+    });
+    let second = async {
+        elected.notified().await;
+        locks.lead("scheduler", lease, async |_| office.try_lock().is_ok()).await
+    };
+    assert_eq!(tokio::join!(first, second), (Ok(()), Ok(true)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shutdown_releases_the_locks_of_running_and_of_cancelled_leaders() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    let (locks, lease) = (cluster[0].locks("locks").await.unwrap(), Duration::from_secs(3_600));
+    let elected = Arc::new(tokio::sync::Barrier::new(3));
+    let [running, cancelled] = ["running", "cancelled"].map(|name| {
+        let (locks, elected) = (locks.clone(), elected.clone());
+        tokio::spawn(async move {
+            let work = |_| async {
+                elected.wait().await;
+                std::future::pending::<()>().await;
+            };
+            locks.lead(name, lease, work).await
+        })
+    });
+    elected.wait().await;
+    let others = cluster[1].locks("locks").await.unwrap();
+    cancelled.abort();
+    cluster.stop(0).await;
+    assert!(running.await.unwrap().is_err());
+    for name in ["running", "cancelled"] {
+        assert!(others.try_acquire(name, lease).await.unwrap().unwrap().release().await.unwrap());
+        others.lead(name, lease, async |_| ()).await.unwrap();
+    }
+    cluster.shutdown().await;
+}

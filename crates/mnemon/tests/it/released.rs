@@ -38,6 +38,20 @@ async fn records_are_found_by_their_struct_keys_and_their_indexes() {
             let same_due = table.write(&Invoice { id: InvoiceId { tenant: 9, number: 9 }, ..invoice }).await;
             assert!(matches!(same_due, Err(mnemon::Error::Duplicate { .. })), "{name}: {same_due:?}");
         }
+        for _before_and_after_the_rebuild in 0..2 {
+            let all = invoices();
+            for filter in
+                [Invoice::ID.lt(&all[4].id), Invoice::DUE.lt(all[4].due), Invoice::ORIGIN.lt(all[4].origin)]
+            {
+                assert_eq!(
+                    table.find().filter(filter).order_by(Invoice::GRACE).all().await.unwrap(),
+                    all[..4],
+                    "{name}"
+                );
+            }
+            assert!(table.get(&all[4].id).await.unwrap().is_some());
+            table.rebuild().await.unwrap();
+        }
     }
     node.shutdown().await;
 }
@@ -46,10 +60,13 @@ async fn records_are_found_by_their_struct_keys_and_their_indexes() {
 async fn records_are_found_by_their_timestamps() {
     let node = open_fixture("released-events").await;
     let table = node.define::<Event>("events").await.unwrap();
-    let [first, others @ ..] = events();
-    assert_eq!(table.get(&first.at).await.unwrap(), Some(first));
-    for event in others {
-        assert!(table.contains_key(&event.at).await.unwrap());
+    for _before_and_after_the_rebuild in 0..2 {
+        for event in events() {
+            assert_eq!(table.get(&event.at).await.unwrap(), Some(event));
+        }
+        assert_eq!(table.find().order_by(Event::AT).all().await.unwrap(), events());
+        assert_eq!(table.filter(Event::TAGS.eq(Vec::new())).await.unwrap(), events()[1..2]);
+        table.rebuild().await.unwrap();
     }
     node.shutdown().await;
 }

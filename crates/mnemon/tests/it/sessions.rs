@@ -28,3 +28,21 @@ async fn sessions_get_distinct_ids_and_expire() {
     store.save(&second).await.unwrap();
     assert_eq!(store.load(&second.id).await.unwrap(), None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn saving_a_deleted_session_does_not_revive_it() {
+    let cluster = mnemon::testing::TestCluster::start(2).await.unwrap();
+    for placement in ["local", "remote", "partitioned", "eventual"] {
+        let store = Sessions::new(crate::placements::define(&cluster[1], placement).await.unwrap());
+        let expiry_date = (UNIX_EPOCH + Duration::from_secs(1 << 33)).into();
+        let mut session = Record { id: Id(1), data: [].into(), expiry_date };
+        store.create(&mut session).await.unwrap();
+        session.data.insert("user".into(), "Ada".into());
+        for expected in [Some(session.clone()), None] {
+            store.save(&session).await.unwrap();
+            assert_eq!(store.load(&session.id).await.unwrap(), expected, "{placement}");
+            store.delete(&session.id).await.unwrap();
+        }
+    }
+    cluster.shutdown().await;
+}

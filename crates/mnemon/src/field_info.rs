@@ -1,0 +1,134 @@
+//! Everything that the library knows about a field: what serde reveals, refined by what `#[derive(Record)]` declares.
+
+mod formats;
+
+use std::sync::Arc;
+
+use mnemon_table::join::Typing;
+use mnemon_table::query::{Compare, Comparison, Decoded};
+use mnemon_table::schema::{FieldType, Kind, Schema};
+use mnemon_term::{Collation, Member, Record, Term, TermRef};
+use serde::de::DeserializeOwned;
+
+use crate::derive_support::DeclaredField;
+use crate::shape::{Order, Part, parts_of};
+
+#[derive(Debug)]
+pub(crate) struct FieldInfo {
+    /// The name and the aliases.
+    pub(crate) names: &'static [&'static str],
+    pub(crate) field_type: FieldType,
+    pub(crate) typing: Typing,
+    /// The value that `skip_serializing_if` stands for, if it is known.
+    pub(crate) default: Option<Term>,
+    /// See [`Order::has_hidden_parts`].
+    pub(crate) has_hidden_parts: bool,
+    /// See [`Order::is_irregular`].
+    pub(crate) is_irregular: bool,
+}
+
+/// The fields of `T` in the order of their declaration. `declared` may be empty.
+pub(crate) fn fields_of<T: DeserializeOwned>(declared: &[DeclaredField]) -> Arc<[FieldInfo]> {
+    parts_of::<T>()
+        .iter()
+        .enumerate()
+        .map(|(at, (names, part))| FieldInfo::new(names, part, declared.get(at)))
+        .collect()
+}
+
+impl FieldInfo {
+    fn new(names: &'static [&'static str], part: &Part, declared: Option<&DeclaredField>) -> Self {
+        let (order, field_type) = (Order::of(part), part.field_type());
+        let (has_hidden_parts, is_irregular) = (order.has_hidden_parts, order.is_irregular);
+        let mut comparison = match declared.and_then(|declared| Some((declared, declared.compare?))) {
+            Some((declared, compare)) => refine(order, &field_type, declared, compare),
+            None => order.collation.into(),
+        };
+        // A default that differs between two calls, such as the current time, cannot be stored in advance.
+        let default =
+            declared.and_then(|of| (of.default)().filter(|first| Some(first) == (of.default)().as_ref()));
+        let for_nil = default.as_ref().filter(|default| !default.is_nil() && !part.is_option());
+        if let Some(Ok(default)) = for_nil.map(|default| Record::new([default])) {
+            comparison.collation = Collation::Default(default.into_bytes(), Box::new(comparison.collation));
+        }
+        let typing = Typing { comparison, form: declared.and_then(|declared| declared.form) };
+        Self { names, field_type, typing, default, has_hidden_parts, is_irregular }
+    }
+
+    /// The collation that the attribute at this position should have.
+    pub(crate) fn collation_at(&self, place: u16, kind: Kind) -> &Collation {
+        let collation = &self.typing.comparison.collation;
+        // The keys of a hash table need only the right equality.
+        if place == 0 && kind != Kind::OrderedSet && !collation.has_synonyms() {
+            &Collation::Plain
+        } else {
+            collation
+        }
+    }
+
+    /// The comparison for queries. It uses the table's own collation if that gives the same results.
+    pub(crate) fn comparison_in(&self, schema: &Schema, place: u16) -> Comparison {
+        let (Comparison { collation, decoded }, stored) = (&self.typing.comparison, schema.collation(place));
+        Comparison {
+            collation: if stored.covers(collation) { stored } else { collation }.clone(),
+            decoded: *decoded,
+        }
+    }
+
+    /// Whether only decoding can find the values that equal this one, because a hidden part may be a decimal or a time.
+    pub(crate) fn hides_synonyms_of(&self, value: TermRef<'_>) -> bool {
+        let is_read_by =
+            |collation: Collation| collation.sort_bytes(value).starts_with(Collation::AFTER_NONE);
+        self.has_hidden_parts
+            && match value {
+                TermRef::Binary(_) => is_read_by(Collation::Decimal) || is_read_by(Collation::ZonedTime),
+                TermRef::Tuple(parts) | TermRef::List(parts) => {
+                    is_read_by(Collation::ZonedTime) || parts.iter().any(|part| self.hides_synonyms_of(part))
+                }
+                TermRef::Map(pairs) => pairs.iter().any(|(_, part)| self.hides_synonyms_of(part)),
+                TermRef::Int(_) | TermRef::Float(_) | TermRef::Atom(_) => false,
+            }
+    }
+}
+
+/// Corrects the order of a field's structure with the order of its type.
+fn refine(order: Order, field_type: &FieldType, declared: &DeclaredField, compare: Compare) -> Comparison {
+    let verified = match declared.form {
+        _ if declared.has_custom_order => {
+            return Comparison {
+                collation: Collation::Plain,
+                decoded: Some(Decoded { compare, decides_equality: true }),
+            };
+        }
+        Some(form) => formats::matching_collation(&order.collation, form, compare),
+        None if order.is_uncertain => None,
+        None => {
+            sorted_variants(&order.collation, field_type, compare).or_else(|| Some(order.collation.clone()))
+        }
+    };
+    let decoded = verified.is_none().then_some(Decoded { compare, decides_equality: false });
+    Comparison { collation: verified.unwrap_or(order.collation), decoded }
+}
+
+/// The collation of an enum without data whose order is not that of its declaration, as with explicit discriminants.
+fn sorted_variants(collation: &Collation, field_type: &FieldType, compare: Compare) -> Option<Collation> {
+    let declared = match (collation, field_type) {
+        (Collation::Enum(variants), _) => variants.clone(),
+        (Collation::Plain | Collation::Nullable, FieldType::Enum(names)) => {
+            names.iter().map(|name| Member { names: vec![(*name).to_owned()], content: Vec::new() }).collect()
+        }
+        _ => return None,
+    };
+    // An insertion sort, because `sort_by` may panic if the order is not total.
+    let mut sorted = declared.clone();
+    for next in 1..sorted.len() {
+        for at in (0..next).rev() {
+            if compare(TermRef::Atom(&sorted[at].names[0]), TermRef::Atom(&sorted[at + 1].names[0]))?.is_le()
+            {
+                break;
+            }
+            sorted.swap(at, at + 1);
+        }
+    }
+    (sorted != declared).then_some(Collation::Enum(sorted))
+}

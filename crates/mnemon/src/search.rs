@@ -1,0 +1,148 @@
+//! Translates the searches of a typed handle, so that they compare values as the Rust type does.
+//!
+//! A table whose key or index is not sorted in that order is searched with a query instead, which scans and sorts.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::ops::Bound;
+
+use mnemon_table::query::{Comparison, Condition, Pattern, Query, Sort, SortKey, Test};
+use mnemon_table::schema::{Kind, Schema};
+use mnemon_table::{KeyRange, Object, TableError as Error};
+use mnemon_term::Term;
+
+use crate::{Table, Transaction, keys};
+
+pub(crate) enum Search<'s> {
+    Range(KeyRange),
+    Index(&'s str, Term),
+    Match(&'s Pattern),
+    Select(Cow<'s, Query>),
+}
+
+impl<'s> Search<'s> {
+    pub(crate) fn range<T>(table: &Table<T>, mut range: KeyRange) -> Result<Self, Error> {
+        if let Some(form) = table.keys().form {
+            let convert = |bound: Bound<Term>, outward| match bound.as_ref().map(|key| form.round(key.view()))
+            {
+                Bound::Included(Some((key, Ordering::Equal))) => Bound::Included(key),
+                Bound::Included(Some((key, rounding))) | Bound::Excluded(Some((key, rounding))) => {
+                    if rounding.is_eq() || rounding == outward {
+                        Bound::Excluded(key)
+                    } else {
+                        Bound::Included(key)
+                    }
+                }
+                _ => bound,
+            };
+            (range.from, range.to) =
+                (convert(range.from, Ordering::Less), convert(range.to, Ordering::Greater));
+        }
+        let Some(comparison) = stale_key_order(table) else { return Ok(Self::Range(range)) };
+        let (schema, none) = (table.schema(), Term::nil());
+        // Unlike a condition, a range treats `None` as the lowest key.
+        let has_none = (range.from == Bound::Unbounded || range.from.as_ref() == Bound::Included(&none))
+            && range.to.as_ref() != Bound::Excluded(&none);
+        let test = |bound, included: fn(Term) -> Test, excluded: fn(Term) -> Test| match bound {
+            Bound::Included(key) => Condition::On(0, included(key)),
+            Bound::Excluded(key) => Condition::On(0, excluded(key)),
+            Bound::Unbounded => Condition::On(0, Test::Exists(true)),
+        };
+        let mut cases = vec![Condition::And(vec![
+            test(range.from, Test::Ge, Test::Gt),
+            test(range.to, Test::Le, Test::Lt),
+        ])];
+        cases.extend(has_none.then_some(Condition::On(0, Test::Exists(false))));
+        let query = Query::new(Condition::Or(cases))?
+            .compared_by(&schema, |place| (place == 0).then(|| comparison.clone()))?;
+        let sort = Sort {
+            keys: vec![SortKey { place: 0, comparison, is_descending: range.reverse }],
+            after: Vec::new(),
+        };
+        Ok(Self::Select(Cow::Owned(query.limit(range.limit).sorted_by(&schema, sort)?)))
+    }
+
+    pub(crate) fn index<T>(table: &Table<T>, attribute: &'s str, value: Term) -> Result<Self, Error> {
+        let schema = table.untyped().schema();
+        let (layout, place) = (table.layout_if_collated(&schema), schema.place_of(attribute));
+        let indexed = layout.as_ref().zip(place.filter(|place| schema.indexes().contains(place)));
+        let Some((field, place)) = indexed.and_then(|(layout, place)| Some((layout.field_at(place)?, place)))
+        else {
+            return Ok(Self::Index(attribute, value));
+        };
+        let value = keys::stored(value, field.typing.form);
+        if field.comparison_in(&schema, place).is_order_of(schema.collation(place)) {
+            return Ok(Self::Index(attribute, value));
+        }
+        Self::select(table, Cow::Owned(Query::new(Condition::named(place, Test::Eq(value), attribute))?))
+    }
+
+    pub(crate) fn select<T>(table: &Table<T>, query: Cow<'s, Query>) -> Result<Self, Error> {
+        with_comparisons(table, query).map(Self::Select)
+    }
+
+    pub(crate) fn limit(&self) -> Option<usize> {
+        match self {
+            Self::Range(range) => range.limit,
+            Self::Select(query) => query.max_records(),
+            Self::Index(..) | Self::Match(_) => None,
+        }
+    }
+
+    pub(crate) fn with_limit(self, limit: Option<usize>) -> Self {
+        match self {
+            Self::Range(range) => Self::Range(KeyRange { limit, ..range }),
+            Self::Select(query) => Self::Select(Cow::Owned(query.into_owned().limit(limit))),
+            unlimited => unlimited,
+        }
+    }
+
+    /// Runs the search in a transaction, or else on a snapshot.
+    pub(crate) async fn run(
+        &self,
+        table: &mnemon_table::Table,
+        within: Option<&Transaction>,
+    ) -> Result<Vec<Object>, Error> {
+        match (self, within.map(Transaction::untyped)) {
+            (Self::Range(range), None) => table.range(range).await,
+            (Self::Index(attribute, value), None) => table.index_read(attribute, value).await,
+            (Self::Match(pattern), None) => table.match_object(pattern).await,
+            (Self::Select(query), None) => table.select(query).await,
+            (Self::Range(range), Some(within)) => within.range(table, range).await,
+            (Self::Index(attribute, value), Some(within)) => within.index_read(table, attribute, value).await,
+            (Self::Match(pattern), Some(within)) => within.match_object(table, pattern).await,
+            (Self::Select(query), Some(within)) => within.select(table, query).await,
+        }
+    }
+
+    pub(crate) fn run_dirty(&self, table: &mnemon_table::Table) -> Result<Vec<Object>, Error> {
+        match self {
+            Self::Range(range) => table.dirty_range(range),
+            Self::Index(attribute, value) => table.dirty_index_read(attribute, value),
+            Self::Match(pattern) => table.dirty_match_object(pattern),
+            Self::Select(query) => table.dirty_select(query),
+        }
+    }
+}
+
+/// Adds the comparisons of the type's fields, unless the query has its own.
+pub(crate) fn with_comparisons<'q, T>(
+    table: &Table<T>,
+    query: Cow<'q, Query>,
+) -> Result<Cow<'q, Query>, Error> {
+    let schema = table.untyped().schema();
+    let Some(layout) = table.layout_if_collated(&schema) else { return Ok(query) };
+    let bound = query.bound_to(&schema)?;
+    let added = |place| {
+        Some(layout.field_at(place).filter(|_| !bound.has_comparison(place))?.comparison_in(&schema, place))
+    };
+    Query::clone(&bound).compared_by(&schema, added).map(Cow::Owned)
+}
+
+/// The order of the keys of an `ordered_set` whose rows are stored in another order.
+pub(crate) fn stale_key_order<T>(table: &Table<T>) -> Option<Comparison> {
+    let (schema, key): (&Schema, _) = (&table.untyped().schema(), &table.key_field()?.typing.comparison);
+    let is_stale = schema.kind() == Kind::OrderedSet
+        && (key.decoded.is_some() || !schema.collation(0).covers(&key.collation));
+    is_stale.then(|| key.clone())
+}

@@ -1,0 +1,119 @@
+//! Keys and indexes that are not sorted as their Rust types are: finding them, working around them, and rebuilding them.
+
+use mnemon_table::query::{Condition, Query, Test};
+use mnemon_table::schema::Schema;
+use mnemon_table::{Object, TableError as Error};
+use mnemon_term::{Collation, RecordRef, TermRef};
+
+use super::{Difference, Setting, Table};
+use crate::encoded::Encoded;
+use crate::layout::Layout;
+use crate::spans;
+
+impl<T> Table<T> {
+    /// Sorts the table's key and indexes in the order of their Rust types, if they are not. That is so if an older version
+    /// of Mnemon has created the table, or if the order of a type has changed. Searches then give the right results by
+    /// scanning, and [`differences`](Self::differences) lists [`Setting::Order`].
+    ///
+    /// Rebuilding the key copies the table as a migration does, and may move records to other partitions. Older versions
+    /// of Mnemon cannot open a rebuilt table.
+    ///
+    /// # Errors
+    /// The table is unchanged after these: [`Error::BadRecord`] or [`Error::Duplicate`] if two keys or unique values are
+    /// equal in Rust, such as the decimals 1.5 and 1.50; [`Error::NeedsUpgrade`] below format level 18;
+    /// [`Error::Unsupported`] for the key of an eventual table; [`Error::Transforming`] during another change.
+    #[doc(alias = "reindex")]
+    pub async fn rebuild(&self) -> Result<(), Error> {
+        let (catalog, name) = (self.catalog()?, self.name());
+        let schema = catalog.open_anywhere(&name).await?.schema().clone();
+        let stale =
+            stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, |_, _| true);
+        if stale.is_empty() {
+            return Ok(());
+        }
+        spans::slow("rebuild", Some(&name), catalog.change_collations(&name, &stale)).await
+    }
+
+    /// Reports the attributes whose searches scan until the table is rebuilt.
+    pub(super) fn stale_order(&self) -> Result<Option<Difference>, Error> {
+        let schema = self.schema();
+        // Conditions do not depend on where an index has `None`.
+        let is_harmless = |place, wanted: &Collation| {
+            place > 0 && *wanted == Collation::Nullable && schema.collation(place).is_plain()
+        };
+        let matters = |place, wanted: &Collation| schema.is_sorted_by(place) && !is_harmless(place, wanted);
+        let stale = stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, matters);
+        let names = Vec::from_iter(stale.into_iter().map(|(name, _)| name)).join(", ");
+        let (defined, actual) = (format!("of the Rust types for {names}"), "another one".to_owned());
+        Ok((!names.is_empty()).then_some(Difference { setting: Setting::Order, defined, actual }))
+    }
+
+    /// Whether a write needs [`check_unique_values`].
+    #[inline]
+    pub(crate) fn has_stale_unique_index(&self, encoded: &Encoded<'_>) -> bool {
+        self.codec.has_synonyms && !stale_unique_indexes(&encoded.layout, &self.table.schema()).is_empty()
+    }
+}
+
+/// The collations that the fields need and the schema lacks, by attribute name.
+fn stale_collations(
+    layout: &Layout,
+    schema: &Schema,
+    matters: impl Fn(u16, &Collation) -> bool,
+) -> Vec<(String, Collation)> {
+    let wanted =
+        layout.placed_fields().map(|(place, field)| (place, field.collation_at(place, schema.kind())));
+    let stale =
+        wanted.filter(|(place, wanted)| !schema.collation(*place).covers(wanted) && matters(*place, wanted));
+    stale
+        .map(|(place, wanted)| (schema.attributes()[usize::from(place)].name().to_owned(), wanted.clone()))
+        .collect()
+}
+
+/// The unique indexes that take two forms of one value for different values, with the positions of their attributes.
+fn stale_unique_indexes(layout: &Layout, schema: &Schema) -> Vec<(String, Vec<u16>)> {
+    let is_stale = |place: u16| {
+        let wanted = layout.field_at(place).map(|field| &field.typing.comparison.collation);
+        wanted.is_some_and(|wanted| {
+            wanted.has_synonyms() && schema.is_sorted_by(place) && !schema.collation(place).covers(wanted)
+        })
+    };
+    if !layout.placed_fields().any(|(place, _)| is_stale(place)) {
+        return Vec::new();
+    }
+    let unique = schema.index_specs().into_iter().filter(|index| index.is_unique);
+    let placed = unique.map(|index| {
+        (index.name.clone(), Vec::from_iter(index.attributes().filter_map(|name| schema.place_of(name))))
+    });
+    placed.filter(|(_, places)| places.iter().copied().any(is_stale)).collect()
+}
+
+/// Refuses a record whose unique values another record has in a form that the index does not recognize.
+pub(crate) async fn check_unique_values(
+    transaction: &mnemon_table::Transaction,
+    table: &mnemon_table::Table,
+    Encoded { record, layout, .. }: &Encoded<'_>,
+) -> Result<(), Error> {
+    fn value(record: RecordRef<'_>, place: u16) -> TermRef<'_> {
+        record.get(place.into()).unwrap_or(TermRef::NIL)
+    }
+    let (schema, record) = (table.schema().clone(), record.as_ref());
+    for (index, places) in stale_unique_indexes(layout, &schema) {
+        if places.iter().any(|place| value(record, *place).is_nil()) {
+            continue;
+        }
+        let equal = |place: &u16| Ok(Condition::On(*place, Test::Eq(value(record, *place).to_term()?)));
+        let query = Query::new(Condition::And(places.iter().map(equal).collect::<Result<_, Error>>()?))?;
+        let query = query
+            .compared_by(&schema, |place| Some(layout.field_at(place)?.comparison_in(&schema, place)))?;
+        let holders = transaction.select(table, &query).await?;
+        let shares = |other: &Object, place: u16| value(other.record(), place).exact_eq(value(record, place));
+        // A record may keep its values. The commit checks identical ones, so that two records can exchange them.
+        if !holders.iter().any(|other| shares(other, 0))
+            && !holders.iter().all(|other| places.iter().all(|place| shares(other, *place)))
+        {
+            return Err(Error::Duplicate { table: table.name(), index });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! The keys of an `ordered_set` behave like those of a `BTreeMap`.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::{Bound, RangeBounds as _};
+
+use chrono::{DateTime, FixedOffset, Utc};
+use mnemon::{KeyRange, Kind, Node, Record};
+use mnemon_sim::{Random, Seed};
+use rust_decimal::Decimal;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::values::*;
+use super::{create_as_released, partitioned};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Mixed {
+    Time(std::time::SystemTime),
+    Zoned(DateTime<FixedOffset>),
+    Price(Decimal),
+    Id(InvoiceId),
+    Host(std::net::IpAddr, Level),
+}
+
+fn mixed(r: &mut Random) -> Mixed {
+    match r.below(5) {
+        0 => Mixed::Time(system_time(r)),
+        1 => Mixed::Zoned(with_offset(r)),
+        2 => Mixed::Price(decimal(r)),
+        3 => Mixed::Id(invoice_id(r)),
+        _ => Mixed::Host(ip(r), level(r)),
+    }
+}
+
+pub(super) async fn check_all(node: &Node, seed: &Seed, is_partitioned: bool) {
+    check(node, "mixed", is_partitioned, seed.random(1), |r| maybe(r, mixed)).await;
+    check(node, "optional", is_partitioned, seed.random(2), |r| maybe(r, int)).await;
+}
+
+/// Checks a table of the last release, and then again after its rebuild, if the format level allows one.
+async fn check<K>(
+    node: &Node,
+    name: &str,
+    is_partitioned: bool,
+    mut random: Random,
+    key: fn(&mut Random) -> K,
+) where
+    K: Clone + Debug + Ord + Serialize + DeserializeOwned + 'static,
+{
+    let local = || node.open_or_create::<(K, u64)>(name).kind(Kind::OrderedSet);
+    let define = || if is_partitioned { partitioned(local()) } else { local() };
+    create_as_released(node, define()).await;
+    let (table, mut model) = (define().await.unwrap(), BTreeMap::new());
+    for is_rebuilt in [false, true] {
+        for value in 0..30 {
+            let written = key(&mut random);
+            // Until the rebuild, equal keys in different forms are different records.
+            if is_rebuilt || !model.contains_key(&written) {
+                table.write(&(written.clone(), value)).await.unwrap();
+                model.insert(written, value);
+            }
+            let [from, to] = [0, 1].map(|_| {
+                random.pick(&[Bound::Included, Bound::Excluded, |_| Bound::Unbounded])(key(&mut random))
+            });
+            let (bounds, start) = ((from, to), key(&mut random));
+            let mut expected =
+                Vec::from_iter(model.clone().into_iter().filter(|(key, _)| bounds.contains(key)));
+            assert_eq!(table.range(bounds.clone()).await.unwrap(), expected, "{bounds:?}");
+            assert_eq!(
+                table.range(KeyRange::of(bounds).reverse().limit(1)).await.unwrap().pop(),
+                expected.pop()
+            );
+            assert_eq!(table.next(&start).await.unwrap().as_ref(), model.keys().find(|key| **key > start));
+            if is_rebuilt {
+                assert_eq!(table.delete(&start).await.unwrap(), model.remove(&start).is_some());
+            }
+        }
+        let folded = table.fold(Vec::new(), |all, record| [all, vec![record]].concat()).await.unwrap();
+        assert_eq!(folded, Vec::from_iter(model.clone()));
+        match table.rebuild().await {
+            Err(mnemon::Error::NeedsUpgrade { .. }) => return,
+            rebuilt => rebuilt.unwrap(),
+        }
+    }
+}
+
+#[tokio::test]
+async fn local_keys_agree_with_a_btree_map() {
+    check_all(&crate::node().await, &Seed::of("local_keys_agree_with_a_btree_map"), false).await;
+}
+
+#[tokio::test]
+async fn a_key_is_given_in_its_own_type_despite_serde_with() {
+    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
+    struct Tick {
+        #[serde(with = "chrono::serde::ts_seconds")]
+        at: DateTime<Utc>,
+    }
+    let (node, at) = (crate::node().await, |ms| DateTime::from_timestamp_millis(ms).unwrap());
+    let ticks = node.define::<Tick>("ticks").kind(Kind::OrderedSet).await.unwrap();
+    for ms in [1_000, 2_000, 3_000] {
+        ticks.write(&Tick { at: at(ms) }).await.unwrap();
+    }
+    assert_eq!(ticks.range(at(1_500)..at(2_500)).await.unwrap(), [Tick { at: at(2_000) }]);
+    assert_eq!(ticks.next(&at(1_000)).await.unwrap(), Some(at(2_000)));
+    assert_eq!(ticks.prev(&at(1_500)).await.unwrap(), Some(at(1_000)));
+    assert!(ticks.get(&at(3_000)).await.unwrap().is_some() && ticks.read(&3).await.unwrap().is_some());
+    assert!(node.table::<Tick>("ticks").unwrap().get(&at(3_000)).await.unwrap().is_some());
+}

@@ -1,0 +1,155 @@
+//! Rebuilding a key or an index, and tables that still need it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mnemon::query::Access;
+use mnemon::testing::TestCluster;
+use mnemon::{Durability, Error, Kind, Node, OnDifference, Record, Setting, TableBuilder, Term};
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+
+use crate::comparisons::create_as_released;
+use crate::placements::{STRONG, define};
+
+#[derive(Record, Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Offer {
+    price: Decimal,
+    wait: Duration,
+}
+
+/// In the stored form, both fields are out of order.
+fn offer(number: u32) -> Offer {
+    Offer { price: number.into(), wait: Duration::new(number.into(), 999_999 - number) }
+}
+
+fn offers(node: &Node, placement: &str) -> TableBuilder<Offer> {
+    let table = match placement {
+        "disc_only" => node.open_or_create(placement).disc_only(Durability::Commit),
+        _ => define(node, placement),
+    };
+    table.kind(Kind::OrderedSet).index("wait")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_keeps_concurrent_writes_and_never_merges_records() {
+    let mut cluster = TestCluster::start(2).await.unwrap();
+    let mut rebuilt = Vec::new();
+    for placement in STRONG.into_iter().chain(["local", "disc_only"]) {
+        create_as_released(&cluster[1], offers(&cluster[1], placement)).await;
+        let table = offers(&cluster[1], placement).on_difference(OnDifference::Refuse).await.unwrap();
+        assert!(table.differences()[0].to_string().contains("`Table::rebuild`"));
+        let (twin, mut model) =
+            (Offer { price: Decimal::new(90, 1), ..offer(9) }, BTreeSet::from_iter(5..15));
+        for offer in model.iter().copied().map(offer).chain([twin.clone()]) {
+            table.write(&offer).await.unwrap();
+        }
+        let refused = table.rebuild().await.unwrap_err().to_string();
+        assert!(refused.contains("equals the key of another record"), "{placement}: {refused}");
+        assert!(table.remove(&twin.price).await.unwrap());
+
+        let handle = table.clone();
+        let rebuild = tokio::spawn(async move { handle.rebuild().await });
+        for number in (0..20).cycle().take_while(|_| !rebuild.is_finished()) {
+            let written = match model.contains(&number) {
+                true => {
+                    table.remove(&offer(number).price).await.map(|was| assert!(was && model.remove(&number)))
+                }
+                false => table.write(&offer(number)).await.map(|()| assert!(model.insert(number))),
+            };
+            assert!(matches!(written, Ok(()) | Err(Error::Transforming(_))), "{placement}: {written:?}");
+        }
+        rebuild.await.unwrap().unwrap();
+        table.write(&offer(9)).await.unwrap();
+        table.write(&twin).await.unwrap();
+        model.insert(9);
+        let expected = Vec::from_iter(model.into_iter().map(offer));
+        assert_eq!(table.range(..).await.unwrap(), expected, "{placement}");
+        rebuilt.push((placement, expected));
+    }
+    cluster.restart_all().await.unwrap();
+    for (placement, expected) in rebuilt.into_iter().filter(|(placement, _)| *placement != "ram") {
+        let table = offers(&cluster[1], placement).await.unwrap();
+        let by_wait = table.find().order_by(Offer::WAIT);
+        assert_eq!((by_wait.all().await.unwrap(), table.differences()), (expected, &[][..]), "{placement}");
+        assert_eq!(by_wait.explain().unwrap().access, Access::Index("wait".into()));
+        assert!(table.get(&Decimal::new(900, 2)).await.unwrap().is_some());
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn indexes_are_rebuilt_on_every_placement_and_serve_nodes_without_the_type() {
+    let cluster = TestCluster::start(2).await.unwrap();
+    for placement in ["all", "remote", "partitioned", "eventual"] {
+        let prices = || define::<(u32, Decimal)>(&cluster[1], placement).index("val");
+        create_as_released(&cluster[1], prices()).await;
+        let table = prices().await.unwrap();
+        for number in [9, 10, 100] {
+            table.write(&(number, number.into())).await.unwrap();
+        }
+        table.rebuild().await.unwrap();
+        let untyped =
+            cluster[usize::from(placement == "eventual")].catalog().open_anywhere(placement).await.unwrap();
+        let query = mnemon::query::Query::from_json(br#"{"val": {"<": 10.5}}"#, &untyped.schema()).unwrap();
+        let found = untyped.select(&query).await.unwrap();
+        assert_eq!(
+            Vec::from_iter(found.iter().filter_map(|of| of.record().key()?.as_int())),
+            [9, 10],
+            "{placement}"
+        );
+        assert_eq!(untyped.index_read("val", &Term::from("10.0")).await.unwrap().len(), 1);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_backup_of_the_last_release_is_restored_into_a_rebuilt_table() {
+    let node = Node::builder().data(crate::directory("rebuilt-backup")).start().await.unwrap();
+    create_as_released(&node, offers(&node, "local")).await;
+    let (table, all) = (offers(&node, "local").await.unwrap(), [9, 10].map(offer));
+    for offer in &all {
+        table.write(offer).await.unwrap();
+    }
+    node.backup(Some("old"), None).await.unwrap();
+    table.rebuild().await.unwrap();
+    table.clear().await.unwrap();
+    node.restore("old", mnemon::backup::RestorePlan::only(["local"], mnemon::backup::Mode::Keep))
+        .await
+        .unwrap();
+    assert_eq!(table.range(all[0].price..).await.unwrap(), all);
+    assert!(table.get(&all[1].price).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_stale_index_keeps_its_equalities_and_the_order_of_a_limited_query() {
+    let node = crate::node().await;
+    create_as_released(&node, node.open_or_create::<Offer>("offers").index("wait")).await;
+    let table = node.open_or_create::<Offer>("offers").await.unwrap();
+    assert_eq!(table.differences()[0].setting, Setting::Order);
+    (0..20).for_each(|number| table.dirty_write(&offer(number)).unwrap());
+    let soonest = Offer::WAIT.gt(offer(7).wait).to_query(&table).unwrap().limit(2);
+    assert_eq!(table.select(&soonest).await.unwrap(), [8, 9].map(offer));
+    assert_eq!(
+        table.find().filter(Offer::WAIT.eq(offer(7).wait)).explain().unwrap().access,
+        Access::Index("wait".into())
+    );
+}
+
+#[tokio::test]
+#[ignore = "writes more records than a transaction may scan"]
+async fn a_transaction_does_not_become_too_large_through_a_stale_index() {
+    let node = crate::node().await;
+    create_as_released(&node, offers(&node, "local")).await;
+    let table = offers(&node, "local").await.unwrap();
+    (0..260_000).for_each(|number| table.dirty_write(&offer(number)).unwrap());
+    let found = node.transaction(async |tx| tx.filter(&table, Offer::WAIT.lt(offer(1).wait)).await).await;
+    assert_eq!(found.unwrap(), [offer(0)]);
+}
+
+#[tokio::test]
+async fn a_new_index_of_an_old_table_needs_no_rebuild() {
+    let node = crate::node().await;
+    create_as_released(&node, node.open_or_create::<(u32, Decimal)>("prices")).await;
+    assert_eq!(node.open_or_create::<(u32, Decimal)>("prices").index("val").await.unwrap().differences(), []);
+}
