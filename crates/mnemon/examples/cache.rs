@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mnemon::{Event, Load, Node};
+use mnemon::{Event, Load, Node, Record};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Page {
     path: String,
     body: String,
@@ -40,7 +40,7 @@ impl Origin {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::builder().start().await?;
-    let pages = node.create_table::<Page>("pages").max_entries(1_000).ttl(Duration::from_secs(300)).await?;
+    let pages = node.define::<Page>("pages").max_entries(1_000).ttl(Duration::from_secs(300)).await?;
     let origin = Arc::new(Origin::default());
 
     let mut readers = tokio::task::JoinSet::new();

@@ -20,10 +20,10 @@ use std::time::Duration;
 use mnemon::otp::{
     CallOutcome, Context, ExitReason, GenServer, Init, ReplyTo, Start, Strategy, SupervisorSpec,
 };
-use mnemon::{Node, Placement, Table};
+use mnemon::{Node, Placement, Record, Table};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Last {
     of: String,
     number: i64,
@@ -60,7 +60,7 @@ impl GenServer for Invoices {
 async fn start(name: &str, address: &str, join: Option<String>) -> Result<Node, Box<dyn Error>> {
     let data = format!("counter-data/{name}");
     let node = Node::builder().name(name).data(data).cluster(address.parse()?).join(join).start().await?;
-    let last = node.open_or_create::<Last>("last_numbers").copies(Placement::All).await?;
+    let last = node.define::<Last>("last_numbers").copies(Placement::All).await?;
     let own = name.to_owned();
     let child =
         node.cluster().global_child("invoices", move || Start::<Invoices>::new((own.clone(), last.clone())));

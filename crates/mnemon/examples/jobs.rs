@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use mnemon::query::{Query, Test};
-use mnemon::{Clock, Error, Kind, ManualClock, Node, Table};
+use mnemon::{Clock, Error, Kind, ManualClock, Node, Record, Table};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Job {
     id: u64,
     task: String,
     /// The earliest time a worker may claim the job, in milliseconds since the epoch.
+    #[index]
     due_ms: i64,
     attempts: u32,
 }
@@ -23,9 +23,9 @@ const CLAIM_MS: i64 = 30_000;
 
 /// Exclusively claims the job that has been due the longest.
 async fn claim(node: &Node, jobs: &Table<Job>, now_ms: i64) -> Result<Option<Job>, Error> {
-    let is_due = Query::new(jobs.test("due_ms", Test::Le(now_ms.into()))?)?.limit(1);
     node.transaction(async |tx| {
-        let Some(mut job) = tx.select(jobs, &is_due).await?.pop() else { return Ok(None) };
+        let due = tx.find(jobs).filter(Job::DUE_MS.le(now_ms)).order_by(Job::DUE_MS);
+        let Some(mut job) = due.first().await? else { return Ok(None) };
         job.due_ms = now_ms + CLAIM_MS;
         job.attempts += 1;
         tx.write(jobs, &job).await?;
@@ -58,7 +58,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A real program uses `SystemClock`. The manual clock lets this example skip the wait.
     let clock = Arc::new(ManualClock::at(1_000_000));
     let node = Node::builder().start().await?;
-    let jobs = node.create_table::<Job>("jobs").kind(Kind::OrderedSet).index("due_ms").await?;
+    let jobs = node.define::<Job>("jobs").kind(Kind::OrderedSet).await?;
     for id in 1..=100 {
         jobs.write(&Job { id, task: format!("send mail {id}"), due_ms: 0, attempts: 0 }).await?;
     }

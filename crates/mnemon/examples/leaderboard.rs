@@ -2,20 +2,20 @@
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use mnemon::query::{Query, Test};
-use mnemon::{Error, Node, Table};
+use mnemon::{Error, Node, Record, Table};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Player {
     name: String,
+    #[index]
     points: i64,
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::builder().start().await?;
-    let players = node.create_table::<Player>("players").index("points").await?;
+    let players = node.define::<Player>("players").await?;
     for number in 0..1_000 {
         players.write(&Player { name: format!("player{number}"), points: 0 }).await?;
     }
@@ -46,13 +46,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Returns the top players, best first. Reads only the records that it returns.
 async fn top(players: &Table<Player>, count: usize) -> Result<Vec<Player>, Error> {
-    let with_points = players.query(r#"{"points": {">": 0}}"#)?;
-    players.select(&with_points.limit(count).reverse(true)).await
+    players.find().order_by_descending(Player::POINTS).limit(count).all().await
 }
 
 /// Returns a player's rank, starting at 1. Tied players share a rank. Reads the records of all higher-ranked players.
-async fn rank(players: &Table<Player>, name: &str) -> Result<Option<usize>, Error> {
-    let Some(player) = players.read(name).await? else { return Ok(None) };
-    let better = players.test("points", Test::Gt(player.points.into()))?;
-    Ok(Some(players.select(&Query::new(better)?).await?.len() + 1))
+async fn rank(players: &Table<Player>, name: &str) -> Result<Option<u64>, Error> {
+    let Some(player) = players.get(name).await? else { return Ok(None) };
+    let better = players.find().filter(Player::POINTS.gt(player.points)).count().await?;
+    Ok(Some(better + 1))
 }

@@ -5,10 +5,10 @@
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use mnemon::{Event, Node};
+use mnemon::{Event, Node, Record};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Order {
     id: u32,
     article: String,
@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::builder().name("shop1").resp("127.0.0.1:0".parse()?).resp_threads(1).start().await?;
     let address = node.resp_addr().ok_or("a RESP address was given")?;
     println!("redis-cli -p {}", address.port());
-    let orders = node.create_table::<Order>("orders").await?;
+    let orders = node.define::<Order>("orders").await?;
     orders.write(&Order { id: 1, article: "nuts".into(), pieces: 40 }).await?;
 
     // The application logic reacts to orders from any source.

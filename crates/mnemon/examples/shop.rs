@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use mnemon::{AccessMode, Durability, Error, Kind, Node, Table};
+use mnemon::{AccessMode, Durability, Error, Kind, Node, Record, Table};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Order {
     id: u64, // the first field is the key
     article: String,
@@ -17,12 +17,11 @@ struct Order {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::builder().data("shop-data").start().await?;
-    let orders =
-        node.open_or_create::<Order>("orders").kind(Kind::OrderedSet).disc(Durability::Commit).await?;
+    let orders = node.define::<Order>("orders").kind(Kind::OrderedSet).disc(Durability::Commit).await?;
 
     let id = orders.last::<u64>().await?.unwrap_or(0) + 1;
     save(&orders, &Order { id, article: "nuts".into(), pieces: 40 }).await?;
-    println!("orders: {}, the last one {:?}", orders.size(), orders.read(&id).await?);
+    println!("orders: {}, the last one {:?}", orders.size(), orders.get(&id).await?);
 
     // A non-retryable error is returned immediately, and nothing is written.
     node.set_access("orders", AccessMode::ReadOnly).await?;
@@ -43,7 +42,7 @@ async fn save(orders: &Table<Order>, order: &Order) -> Result<(), Error> {
             // Nothing was written and a retry may succeed, for example after a full disk or a lost quorum.
             Err(error) if error.is_retryable() && pause < Duration::from_secs(10) => {}
             // The write may have been applied. Orders are immutable, so repeating it is safe.
-            Err(Error::OutcomeUnknown(_)) if pause < Duration::from_secs(10) => {}
+            Err(error) if error.is_outcome_unknown() && pause < Duration::from_secs(10) => {}
             done => return done,
         }
         tokio::time::sleep(pause).await;

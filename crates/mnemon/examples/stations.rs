@@ -15,10 +15,10 @@ use std::error::Error;
 use std::time::Duration;
 
 use mnemon::cluster::Error as CallError;
-use mnemon::{Kind, Node, Placement};
+use mnemon::{Kind, Node, Placement, Record};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Reading {
     hour: u8,
     celsius: f32,
@@ -36,7 +36,7 @@ async fn station(name: &str, address: &str, join: Option<String>) -> Result<Node
     let builder = Node::builder().name(name).data(data).cluster(address.parse()?).join(join);
     let node = builder.start().await?;
     // The table is local. Other nodes query it through the registered function.
-    let readings = node.open_or_create::<Reading>("readings").kind(Kind::OrderedSet);
+    let readings = node.define::<Reading>("readings").kind(Kind::OrderedSet);
     let readings = readings.copies(Placement::Local).await?;
     for hour in [6, 12, 18] {
         let celsius = f32::from(hour) + f32::from(name.len() as u8);
@@ -45,7 +45,8 @@ async fn station(name: &str, address: &str, join: Option<String>) -> Result<Node
     node.cluster().register("summary", move |from_hour: u8| {
         let readings = readings.clone();
         async move {
-            let found = readings.range(from_hour..).await.map_err(|error| error.to_string())?;
+            let recent = readings.find().filter(Reading::HOUR.ge(from_hour));
+            let found = recent.all().await.map_err(|error| error.to_string())?;
             let highest = found.iter().map(|reading| reading.celsius).reduce(f32::max);
             Ok::<_, String>(Summary { readings: found.len(), highest })
         }

@@ -4,14 +4,14 @@
 
 use std::path::Path;
 
-use mnemon::{Error, Node};
+use mnemon::{Node, Record};
 use serde::{Deserialize, Serialize};
 
 /// The first release of the program.
 mod first {
-    use super::{Deserialize, Node, Path, Serialize};
+    use super::{Deserialize, Node, Path, Record, Serialize};
 
-    #[derive(Debug, Serialize, Deserialize)]
+    #[derive(Debug, Record, Serialize, Deserialize)]
     struct Order {
         id: u64,
         article: String,
@@ -20,16 +20,17 @@ mod first {
 
     pub(super) async fn run(data: &Path) -> Result<(), Box<dyn std::error::Error>> {
         let node = Node::builder().data(data).start().await?;
-        let orders = node.open_or_create::<Order>("orders").await?;
+        let orders = node.define::<Order>("orders").await?;
         orders.write(&Order { id: 1, article: "nuts".into(), pieces: 40 }).await?;
         node.shutdown().await;
         Ok(())
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Order {
     id: u64,
+    #[index]
     article: String,
     pieces: u32,
     /// A new field, `None` in existing orders.
@@ -44,9 +45,10 @@ fn one() -> u32 {
 }
 
 /// The third version of an order, with a weight instead of a piece count.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Weighed {
     id: u64,
+    #[index]
     article: String,
     grams: u64,
 }
@@ -57,20 +59,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     first::run(&data).await?;
 
     let node = Node::builder().data(&data).start().await?;
-    let orders = node.open_or_create::<Order>("orders").index("article").await?;
-    println!("with new fields: {:?}", orders.read(&1).await?);
+    let orders = node.define::<Order>("orders").await?;
+    println!("with new fields: {:?}", orders.get(&1).await?);
 
     // A type that differs by more than new fields is rejected, and the table is unchanged.
-    if let Err(error) = node.open_or_create::<Weighed>("orders").await {
+    if let Err(error) = node.define::<Weighed>("orders").await {
         println!("refused: {error}");
     }
     let weigh = |old: Order| Weighed { id: old.id, article: old.article, grams: u64::from(old.pieces) * 25 };
-    let orders = match node.transform_table("orders", weigh).await {
-        // A new installation has no orders yet.
-        Err(Error::NoTable(_)) => node.open_or_create("orders").await?,
-        transformed => transformed?,
-    };
-    println!("with another shape: {:?}", orders.read(&1).await?);
+    let orders = node.define::<Weighed>("orders").migration("grams", weigh).await?;
+    println!("with another shape: {:?}", orders.get(&1).await?);
 
     node.shutdown().await;
     std::fs::remove_dir_all(&data)?;

@@ -157,7 +157,7 @@ impl<R> Filter<R> {
         Self(Clause::Or([self.0, other.0].into_iter().flat_map(parts).collect()), PhantomData)
     }
 
-    /// Converts the filter to a query for [`Table::select`].
+    /// Converts the filter to a query for [`Table::dirty_select`].
     ///
     /// # Errors
     /// [`Error::Term`] if a value cannot be encoded; [`Error::BadQuery`] if the filter is too large.

@@ -2,131 +2,64 @@
 //! queries and subscriptions. It can also persist data to disk, replicate tables across nodes, and serve
 //! Redis clients.
 //!
-//! This is the crate that applications depend on. It re-exports the types they need from the internal crates
-//! that implement storage, transactions and protocols. See `docs/embedding.md` for a tutorial.
-//!
-//! # A tour
-//!
-//! A [`Node`] is a running Mnemon instance. A [`Table`] holds values of any type that serde can serialize and
-//! deserialize; the first field is the key.
+//! A [`Node`] is a running Mnemon instance, and a [`Table`] holds the values of one struct.
 //!
 //! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use mnemon::{Kind, Node};
+//! use mnemon::{Error, Node, Record};
 //! use serde::{Deserialize, Serialize};
 //!
-//! #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-//! struct User { id: u32, name: String, age: u8 }
+//! #[derive(Record, Serialize, Deserialize)]
+//! struct User {
+//!     id: u32, // the first field is the key
+//!     name: String,
+//!     #[index]
+//!     age: u8,
+//! }
 //!
-//! let node = Node::builder().start().await?;
-//! let users = node.create_table::<User>("users").kind(Kind::OrderedSet).index("age").await?;
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let node = Node::builder().start().await?;
+//!     let users = node.define::<User>("users").await?;
 //!
-//! let ada = User { id: 1, name: "Ada".into(), age: 36 };
-//! users.write(&ada).await?;
-//! assert_eq!(users.read(&1).await?, Some(ada.clone()));
-//! assert_eq!(users.range(1..=9).await?, [ada.clone()]);
-//! assert_eq!(users.index_read("age", &36).await?, [ada.clone()]);
-//! assert_eq!(users.select(&users.query(r#"{"name": {"prefix": "A"}}"#)?).await?, [ada]);
-//! # Ok(()) }
-//! ```
+//!     users.write(&User { id: 1, name: "Ada".into(), age: 36 }).await?;
+//!     users.update(&1, |user| user.age += 1).await?;
+//!     assert_eq!(users.get(&1).await?.map(|user| user.age), Some(37));
 //!
-//! With [`#[derive(Record)]`](TypedRecord), the compiler checks keys and conditions.
+//!     let adults = users.find().filter(User::AGE.ge(18)).order_by(User::AGE).limit(10).all().await?;
+//!     assert_eq!(adults[0].name, "Ada");
 //!
-//! ## Kinds of tables
-//!
-//! | kind | a key holds | good for |
-//! |---|---|---|
-//! | [`Kind::Set`] | one record | lookups, caches |
-//! | [`Kind::OrderedSet`] | one record, sorted by key | ranges, queues, time series |
-//! | [`Kind::Bag`] | any number of distinct records | relations, tags |
-//!
-//! Every kind supports a time to live, secondary indexes, and a limit on entries or bytes above which the
-//! least used records are evicted. See [`TableBuilder`].
-//!
-//! ## Persistence
-//!
-//! A node with a [data directory](NodeBuilder::data) persists its tables there. Without one, all data is lost
-//! when the process exits. Storage is configured per table:
-//!
-//! | definition | rows are stored | after a restart |
-//! |---|---|---|
-//! | default | in RAM and on disk | all rows; a machine crash may lose the last second of writes |
-//! | [`disc`](TableBuilder::disc) | in RAM and on disk | depends on the [`Durability`]; with `Commit`, every acknowledged write |
-//! | [`disc_only`](TableBuilder::disc_only) | on disk, with a cache | same as `disc`; the table may be larger than memory |
-//! | [`ram`](TableBuilder::ram) | in RAM | an empty table |
-//!
-//! ## Single operations
-//!
-//! Each [`Table`] method is atomic: [`write`](Table::write), [`insert_new`](Table::insert_new),
-//! [`delete`](Table::delete), [`update_counter`](Table::update_counter) and so on. The names follow Mnesia.
-//! Most methods have a synchronous variant with a `dirty_` prefix. Multi-record reads such as
-//! [`range`](Table::range) and [`select`](Table::select) see a consistent snapshot; their dirty variants see
-//! each record as it is when the scan reaches it.
-//!
-//! ## Transactions
-//!
-//! A [`transaction`](Node::transaction) groups operations. It is an async closure that reads and writes
-//! through a [`Transaction`]. Its reads see a consistent state, and its writes are applied atomically.
-//! Concurrency control is optimistic: the closure is retried if data it read has changed, and takes locks only then.
-//!
-//! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let node = mnemon::Node::builder().start().await?;
-//! let stock = node.create_table::<(String, u64)>("stock").await?;
-//! let orders = node.create_table::<(u64, String)>("orders").await?;
-//! stock.write(&("nuts".into(), 1)).await?;
-//!
-//! let order = async |number: u64| {
+//!     // Both changes are applied, or neither is. The closure runs again after a conflict.
 //!     node.transaction(async |tx| {
-//!         let Some((article, pieces @ 1..)) = tx.read(&stock, "nuts").await? else { return Ok(false) };
-//!         tx.write(&orders, &(number, article.clone())).await?;
-//!         tx.write(&stock, &(article, pieces - 1)).await?;
-//!         Ok::<_, mnemon::Error>(true)
+//!         if let Some(user) = tx.get(&users, &1).await? {
+//!             tx.remove(&users, &1).await?;
+//!             tx.write(&users, &User { id: 2, ..user }).await?;
+//!         }
+//!         Ok::<_, Error>(())
 //!     })
-//!     .await
-//! };
-//! assert!(order(1).await?);
-//! assert!(!order(2).await?);
-//! # Ok(()) }
+//!     .await?;
+//!     Ok(())
+//! }
 //! ```
 //!
-//! Returning an error from the closure aborts the transaction; you can use your own error type.
-//! [`Transaction::nested`] creates a savepoint, and [`Node::transaction_with`] can run a read-only
-//! transaction on a snapshot.
+//! # Tasks
 //!
-//! ## Subscriptions
+//! | To | Use |
+//! |---|---|
+//! | Declare a record type and its indexes | [`#[derive(Record)]`](TypedRecord) |
+//! | Open or create a table | [`Node::define`]; [`TableBuilder`] sets its [`Kind`], time to live and size limits |
+//! | Read by key | [`Table::get`], [`Table::read_many`] |
+//! | Change a record | [`Table::write`], [`Table::update`], [`Table::remove`] |
+//! | Filter, sort, count, page or stream | [`Table::find`]; [`Table::join`] for several tables |
+//! | Change several records atomically | [`Node::transaction`] |
+//! | Follow changes | [`Table::subscribe`] |
+//! | Load a record on a cache miss | [`Table::fetch`] |
+//! | Convert stored records to a new type | [`TableBuilder::migration`] |
+//! | Store tables on disk | [`NodeBuilder::data`], [`TableBuilder::disc`] |
+//! | Replicate tables | [`NodeBuilder::cluster`], [`TableBuilder::copies`]; [`testing`] for tests |
+//! | Take a lock or elect a leader | [`Locks`] |
+//! | Serve Redis clients | [`NodeBuilder::resp`] |
 //!
-//! [`Table::subscribe`] delivers every subsequent change in commit order, with the old value, the new value
-//! and the cause (write, delete, expiry or eviction). A subscriber that falls behind is notified and can
-//! resynchronize from a [`snapshot`](Table::snapshot).
-//!
-//! ## Caching
-//!
-//! [`Table::fetch`] reads a record and loads it on a miss. Concurrent callers share one load, and the loader
-//! decides whether to cache the result and for how long.
-//!
-//! ## Redis clients
-//!
-//! [`NodeBuilder::resp`] opens a port for Redis clients. They access the same tables with commands such as
-//! `T.READ users 1`, and see records as JSON objects keyed by attribute name. They also have sixteen
-//! databases of strings and hashes.
-//!
-//! ## Clustering
-//!
-//! [`NodeBuilder::cluster`] makes the node a member of a cluster, and [`TableBuilder::copies`] selects the
-//! nodes that store a table. A replicated table survives the loss of a minority of its nodes. [`Locks`] has locks
-//! and leader election, and [`testing`] runs a cluster inside a test. See `docs/deploying.md` for a whole service.
-//!
-//! ## Attributes and Rust types
-//!
-//! A record is a sequence of terms (Erlang values), one per field: numbers, text and bytes (binaries), unit
-//! variants (atoms), tuples, lists and maps. `None` is `nil`. A table's attributes are named after the fields
-//! of its type, which Mnemon discovers without needing a value. From then on, fields are matched to
-//! attributes by name. [`Table<Vec<Term>>`](Term) can read any table.
-//!
-//! Call [`Node::open_or_create`] at every start: it opens or creates the table, and sets new fields to their
-//! defaults. Older versions of the program keep working. For other changes to the type, a
-//! [`migration`](TableBuilder::migration) rewrites the records.
+//! In the repository, `docs/embedding.md` is the tutorial, and `docs/deploying.md` describes a replicated service.
 //!
 //! # Cargo features
 //!
@@ -149,29 +82,12 @@
 //!
 //! # Guarantees
 //!
-//! Every operation and every transaction is atomic, and transactions are strictly serializable. Durability is
-//! [described above](#persistence). See `docs/guarantees.md` for the full guarantees.
+//! Every operation and every transaction is atomic, and transactions are strictly serializable. Without a data
+//! directory, all data is lost when the process exits. With one, a machine crash may lose the last second of writes,
+//! unless the table has [`Durability::Commit`]. See `docs/guarantees.md` for the full guarantees.
 //!
-//! # Errors
-//!
-//! Starting a node fails with [`StartError`]; other operations fail with [`Error`]. Unless a variant states
-//! otherwise, a failed operation had no effect. [`Error::is_retryable`] reports whether retrying the same
-//! request may succeed.
-//!
-//! # Cost
-//!
-//! A single-key read or write takes one short lock. Values are decoded from and encoded to the row's bytes
-//! directly. Terms are built only for keys in transactions, ranges and counters.
-//!
-//! The `async` methods complete immediately, with these exceptions: writes to a table with
-//! [`Durability::Commit`] wait for the disk, replicated tables wait for the network,
-//! [`transaction`](Node::transaction) waits after a conflict, [`fetch`](Table::fetch) waits for its loader,
-//! and [`Subscription::recv`] waits for an event. A very large read, or a read of an uncached `disc_only`
-//! record, blocks its thread. If that matters, call the dirty variant in `tokio::task::spawn_blocking`.
-//!
-//! Like tokio's channels, each table operation and each transaction consumes a unit of the task's
-//! [cooperative budget](tokio::task::coop) and yields first if none is left, so a loop over them does not
-//! starve other tasks. Operations inside a transaction and the `dirty_` methods consume no budget.
+//! Unless its [`Error`] variant states otherwise, a failed operation had no effect. [`Error::is_retryable`] and
+//! [`Error::is_outcome_unknown`] show whether to repeat it.
 
 mod budget;
 pub mod cluster;

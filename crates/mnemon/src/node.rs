@@ -165,7 +165,7 @@ impl Node {
     }
 
     /// Returns a builder for a new table of `T`s. Await the builder to create the table. The attributes are
-    /// named after the fields of `T`.
+    /// named after the fields of `T`. This ignores the declarations of `#[derive(Record)]`; see [`define`](Self::define).
     ///
     /// # Errors
     /// When awaited: [`Error::TableExists`], also for `db0`…`db15` and the names of their partitions, such as
@@ -175,7 +175,7 @@ impl Node {
     }
 
     /// Opens a table of `T`s, creating it if it does not exist. Call this at every start, and await the
-    /// returned builder.
+    /// returned builder. For a type with `#[derive(Record)]`, use [`define`](Self::define) instead.
     ///
     /// If the table exists, its kind and attributes are checked against the definition, matching fields to
     /// attributes by name. A new field of `T` is added to every record with its default (`#[serde(default)]`,
@@ -227,6 +227,7 @@ impl Node {
     /// # Errors
     /// [`Error::TableExists`]; [`Error::BadSchema`] if the number of fields in `T` differs from the number of
     /// attributes.
+    #[doc(hidden)]
     pub async fn create_table_with<T>(&self, schema: Schema) -> Result<Table<T>, Error>
     where
         T: Serialize + DeserializeOwned,

@@ -57,6 +57,10 @@ use crate::spans;
 /// [`Error::NoTable`]. The same table may be opened with several types, and Redis clients see only its
 /// attributes. Use `Table<Vec<Term>>` for untyped access.
 ///
+/// Open it with [`Node::define`](crate::Node::define). The everyday methods are [`get`](Self::get),
+/// [`read_many`](Self::read_many), [`write`](Self::write), [`update`](Self::update), [`remove`](Self::remove) and
+/// [`find`](Self::find).
+///
 /// **Keys** can be any value that serializes to the same term as the first field: `&7` for a `u32` key,
 /// `"ada"` for a `String` key, or a reference to a tuple for a compound key. A key of a different type fails
 /// with [`Error::BadKey`], except as a range bound or as the starting point of a key traversal.
@@ -71,21 +75,21 @@ use crate::spans;
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use mnemon::Node;
+/// use mnemon::{Node, Record};
 /// use serde::{Deserialize, Serialize};
 ///
-/// #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// #[derive(Debug, PartialEq, Record, Serialize, Deserialize)]
 /// struct User { id: u32, name: String, visits: i64 }
 ///
 /// let node = Node::builder().start().await?;
-/// let users = node.create_table::<User>("users").await?;
+/// let users = node.define::<User>("users").await?;
 ///
 /// users.write(&User { id: 1, name: "Ada".into(), visits: 0 }).await?;
 /// assert!(!users.insert_new(&User { id: 1, name: "Eve".into(), visits: 0 }).await?);
 /// assert_eq!(users.update_counter(&1, "visits", 5).await?, 5);
-/// assert_eq!(users.read(&1).await?, Some(User { id: 1, name: "Ada".into(), visits: 5 }));
-/// assert!(users.delete(&1).await?);
-/// assert_eq!(users.read(&1).await?, None);
+/// assert_eq!(users.get(&1).await?, Some(User { id: 1, name: "Ada".into(), visits: 5 }));
+/// assert!(users.remove(&1).await?);
+/// assert_eq!(users.get(&1).await?, None);
 /// # Ok(()) }
 /// ```
 pub struct Table<T> {

@@ -44,7 +44,7 @@ impl Transaction {
         &self.0
     }
 
-    /// The record under a key; in a bag, the first.
+    /// Like [`get`](Self::get), for a type without `#[derive(Record)]`.
     ///
     /// # Errors
     /// See [`Transaction`] for the errors common to all methods.
@@ -267,6 +267,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::NoIndex`].
+    #[doc(hidden)]
     pub async fn index_read<T, V>(
         &self,
         table: &Table<T>,
@@ -284,6 +285,7 @@ impl Transaction {
     ///
     /// # Errors
     /// See [`Transaction`] for the errors common to all methods.
+    #[doc(hidden)]
     pub async fn match_object<T>(&self, table: &Table<T>, pattern: &Pattern) -> Result<Vec<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -291,7 +293,7 @@ impl Transaction {
         self.search(table, Search::Match(pattern)).await
     }
 
-    /// The records that match a query.
+    /// Like [`Table::select`]. Prefer [`find`](Self::find).
     ///
     /// # Errors
     /// See [`Transaction`] for the errors common to all methods.

@@ -12,7 +12,8 @@ use crate::{Error, Filter, Node, Table, TableBuilder, Term, Transaction, codec, 
 ///
 /// The first field is the key, and may be marked with `#[key]`. [`Node::define`] creates an index for each field with
 /// `#[index]` or `#[unique]`. On the struct, `#[index(a, b)]` and `#[unique(a, b)]` declare composite indexes.
-/// Each field also gets a [`Field`](crate::Field) constant, named in upper case.
+/// Each field also gets a [`Field`](crate::Field) constant, named in upper case. `#[custom_ord]` makes its conditions
+/// use a handwritten `Ord`, and cannot be combined with `#[unique]`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -31,7 +32,8 @@ use crate::{Error, Filter, Node, Table, TableBuilder, Term, Transaction, codec, 
 /// let users = node.define::<User>("users").await?;
 /// users.write(&User { name: "Ada".into(), age: 36 }).await?;
 /// assert!(users.get("Ada").await?.is_some());
-/// assert_eq!(users.filter(User::AGE.gt(30).and(User::NAME.starts_with("A"))).await?.len(), 1);
+/// let found = users.find().filter(User::AGE.gt(30).and(User::NAME.starts_with("A")));
+/// assert_eq!(found.count().await?, 1);
 /// # Ok(()) }
 /// ```
 ///
@@ -62,7 +64,8 @@ pub struct DeclaredIndex {
 }
 
 impl Node {
-    /// Like [`open_or_create`](Self::open_or_create), with the indexes that the record type declares.
+    /// Opens or creates a table, with the indexes that the record type declares. Call this at every start, and await the
+    /// returned builder. [`open_or_create`](Self::open_or_create) describes the checks of an existing table, and the errors.
     pub fn define<T: TypedRecord + Serialize + DeserializeOwned>(
         &self,
         name: impl Into<String>,
@@ -72,10 +75,10 @@ impl Node {
 }
 
 impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
-    /// Like [`read`](Self::read), but accepts only keys of the right type.
+    /// Returns the record stored under `key`. In a bag, returns the oldest one.
     ///
     /// # Errors
-    /// Same as `read`.
+    /// See [`Table`] for the errors common to all methods.
     pub async fn get<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error>
     where
         T::Key: Borrow<K>,
@@ -86,10 +89,10 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    /// Like [`delete`](Self::delete), but accepts only keys of the right type.
+    /// Deletes all records under `key`. Returns whether there were any.
     ///
     /// # Errors
-    /// Same as `delete`.
+    /// [`Error::ReadOnly`].
     pub async fn remove<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error>
     where
         T::Key: Borrow<K>,
@@ -111,16 +114,17 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// Same as [`select`](Self::select).
+    #[doc(hidden)]
     pub async fn filter(&self, filter: Filter<T>) -> Result<Vec<T>, Error> {
         self.select(&filter.to_query(self)?).await
     }
 }
 
 impl Transaction {
-    /// Like [`read`](Self::read), but accepts only keys of the right type.
+    /// Returns the record stored under `key`. In a bag, returns the oldest one.
     ///
     /// # Errors
-    /// Same as `read`.
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn get<T, K>(&self, table: &Table<T>, key: &K) -> Result<Option<T>, Error>
     where
         T: TypedRecord<Key: Borrow<K>> + Serialize + DeserializeOwned,
@@ -151,6 +155,7 @@ impl Transaction {
     ///
     /// # Errors
     /// Same as [`select`](Self::select).
+    #[doc(hidden)]
     pub async fn filter<T>(&self, table: &Table<T>, filter: Filter<T>) -> Result<Vec<T>, Error>
     where
         T: Serialize + DeserializeOwned,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mnemon::{Node, Table};
+use mnemon::{Node, Record, Table};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::{Answer, Answers, Backend};
 
 /// A question and its answer.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Fact {
     question: String,
     text: String,
@@ -21,7 +21,7 @@ pub(crate) struct Facts(Table<Fact>);
 
 impl Facts {
     pub(crate) async fn new(node: &Node, known: &[(&str, &str)]) -> Result<Self, mnemon::Error> {
-        let table = node.create_table::<Fact>("facts").await?;
+        let table = node.define::<Fact>("facts").await?;
         for (question, text) in known {
             table.write(&Fact { question: (*question).to_owned(), text: (*text).to_owned() }).await?;
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backends::{Facts, Service};
-use mnemon::{Node, Table};
+use mnemon::{Node, Record, Table};
 use mnemon_otp::{ChildSpec, DynamicSpec, DynamicSupervisor, Restart, Shutdown, SpawnOptions, System};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -41,7 +41,7 @@ trait Backend: Send + Sync + 'static {
 type Key = (String, String, u64);
 
 /// Cached answers.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Record, Serialize, Deserialize)]
 struct Found {
     key: Key,
     answers: Vec<Answer>,
@@ -134,8 +134,7 @@ fn proxy(backend: Arc<dyn Backend>, key: Key, limit: usize, sender: mpsc::Sender
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::builder().start().await?;
-    let cache =
-        node.create_table::<Found>("answers").max_entries(1_000).ttl(Duration::from_secs(600)).await?;
+    let cache = node.define::<Found>("answers").max_entries(1_000).ttl(Duration::from_secs(600)).await?;
     let facts = Facts::new(&node, &[("one plus one", "2"), ("the answer", "42")]).await?;
     let mut backends: Vec<Arc<dyn Backend>> = vec![Arc::new(facts)];
     // `ANSWERS` is the `host:port` of a service that returns Wolfram|Alpha XML.

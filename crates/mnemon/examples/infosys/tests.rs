@@ -80,7 +80,7 @@ async fn an_abandoned_or_rejected_query_leaks_no_process() {
 #[tokio::test]
 async fn answers_found_before_are_not_asked_for_again() {
     let node = Node::builder().start().await.expect("a node");
-    let cache = node.create_table::<Found>("answers").await.expect("a table");
+    let cache = node.define::<Found>("answers").await.expect("a table");
     let (system, good) = (System::new().expect("a runtime"), acting("good", || answers(&[1.0])));
     let infosys = Infosys::start(&system, vec![good.clone()], Some(cache)).await.expect("room for a process");
     for (query, limit, asked) in [("a", 10, 1), ("a", 10, 1), ("a", 5, 2), ("b", 10, 3)] {

@@ -20,18 +20,29 @@ const CLAIM_MS: u64 = 30_000;
 
 #[derive(Record, Serialize, Deserialize)]
 struct Job {
-    #[key]
     task: String,
     #[index]
     due_ms: u64,
+}
+
+#[derive(Record, Serialize, Deserialize)]
+struct Visits {
+    user: String,
+    count: i64,
+}
+
+#[derive(Record, Serialize, Deserialize)]
+struct Price {
+    article: String,
+    cents: usize,
 }
 
 #[derive(Clone)]
 struct App {
     node: Node,
     sessions: Table<Session>,
-    visits: Table<(String, i64)>,
-    prices: Table<(String, usize)>,
+    visits: Table<Visits>,
+    prices: Table<Price>,
     jobs: Table<Job>,
 }
 
@@ -43,13 +54,8 @@ pub(crate) async fn serve(
 ) -> Result<(), Box<dyn std::error::Error>> {
     let app = App {
         sessions: node.define("sessions").copies(Placement::All).ttl(Duration::from_hours(24)).await?,
-        visits: node
-            .open_or_create("visits")
-            .copies(Placement::All)
-            .ram()
-            .ttl(Duration::from_mins(1))
-            .await?,
-        prices: node.open_or_create("prices").copies(Placement::All).ram().max_entries(10_000).await?,
+        visits: node.define("visits").copies(Placement::All).ram().ttl(Duration::from_mins(1)).await?,
+        prices: node.define("prices").copies(Placement::All).ram().max_entries(10_000).await?,
         jobs: node.define("jobs").copies(Placement::All).await?,
         node: node.clone(),
     };
@@ -73,7 +79,7 @@ async fn ready(State(app): State<App>) -> Result<(), Failure> {
 
 async fn visit(State(app): State<App>, Path(user): Path<String>) -> Result<String, Failure> {
     // A counter expires one minute after its first increment.
-    if app.visits.update_counter(&user, "val", 1).await? > VISITS_PER_MINUTE {
+    if app.visits.update_counter(&user, "count", 1).await? > VISITS_PER_MINUTE {
         return Err(Failure(StatusCode::TOO_MANY_REQUESTS, "too many visits".to_owned()));
     }
     let visit = async |tx: Transaction| {
@@ -91,9 +97,9 @@ async fn price(State(app): State<App>, Path(article): Path<String>) -> Result<St
     let load = async move {
         // A real service would query its database here.
         let cents = 25 * article.len();
-        Ok::<_, Failure>(Load::CommitFor((article, cents), Duration::from_mins(5)))
+        Ok::<_, Failure>(Load::CommitFor(Price { article, cents }, Duration::from_mins(5)))
     };
-    Ok(format!("{}\n", app.prices.try_fetch(&key, load).await?.1))
+    Ok(format!("{}\n", app.prices.try_fetch(&key, load).await?.cents))
 }
 
 impl App {
@@ -121,9 +127,9 @@ impl App {
     /// Returns `false` if no job is due.
     async fn run_job(&self) -> Result<bool, Error> {
         let now_ms = SystemClock.now_ms();
-        let is_due = Job::DUE_MS.le(now_ms).to_query(&self.jobs)?.limit(1);
         let claim = async |tx: Transaction| {
-            let Some(job) = tx.select(&self.jobs, &is_due).await?.pop() else { return Ok(None) };
+            let due = tx.find(&self.jobs).filter(Job::DUE_MS.le(now_ms)).order_by(Job::DUE_MS);
+            let Some(job) = due.first().await? else { return Ok(None) };
             let job = Job { due_ms: now_ms + CLAIM_MS, ..job };
             tx.write(&self.jobs, &job).await.map(|()| Some(job))
         };

@@ -67,7 +67,7 @@ impl Node {
     /// let users = node
     ///     .transform_table("users", |old: User| UserV2 { id: old.id, name: old.name, email: None })
     ///     .await?;
-    /// assert_eq!(users.index_read("name", "Ada").await?, [UserV2 { id: 1, name: "Ada".into(), email: None }]);
+    /// assert_eq!(users.read(&1).await?, Some(UserV2 { id: 1, name: "Ada".into(), email: None }));
     /// # Ok(()) }
     /// ```
     pub async fn transform_table<Old, New, F>(&self, name: &str, change: F) -> Result<Table<New>, Error>

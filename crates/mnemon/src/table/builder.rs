@@ -207,7 +207,7 @@ impl<T> TableBuilder<T> {
         self
     }
 
-    /// Adds an index on this attribute for [`Table::index_read`] and queries. Each index uses about as much
+    /// Adds an index on this attribute for [queries](Table::find). Each index uses about as much
     /// memory as its values and keys, and takes an additional lock per write.
     ///
     /// For a composite index, join up to six attributes with `+`, as in `"city+age"`. It serves queries with

@@ -142,6 +142,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// Same as `index_read`.
+    #[doc(hidden)]
     pub fn dirty_index_read<V: Serialize + ?Sized>(
         &self,
         attribute: &str,
@@ -154,6 +155,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// Same as `match_object`.
+    #[doc(hidden)]
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
         self.dirty_search(Search::Match(pattern))
     }

@@ -63,6 +63,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// [`Error::NoIndex`].
+    #[doc(hidden)]
     pub async fn index_read<V: Serialize + ?Sized>(
         &self,
         attribute: &str,
@@ -90,12 +91,13 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// assert_eq!(edges.match_object(&loops).await?, [(3, 3)]);
     /// # Ok(()) }
     /// ```
+    #[doc(hidden)]
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
         self.search("match_object", Search::Match(pattern)).await
     }
 
-    /// Returns the records that match a query. Uses the key or an index if the condition allows it; otherwise
-    /// O(n).
+    /// Runs a [`query`](Self::query) in the match language. Prefer [`find`](Self::find), unless the attributes are known
+    /// only at run time. Uses the key or an index if the condition allows it; otherwise O(n).
     ///
     /// Unit enum variants are stored as atoms, and an atom equals the string of its name.
     ///
@@ -111,7 +113,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # #[derive(Serialize, Deserialize)]
     /// # struct User { id: u32, name: String, age: Option<u8> }
     /// use mnemon::Node;
-    /// use mnemon::query::{Condition, Query, Test};
     ///
     /// let node = Node::builder().start().await?;
     /// let users = node.create_table::<User>("users").index("age").await?;
@@ -120,17 +121,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// let adults = users.query(r#"{"age": {">=": 18, "exists": true}}"#)?;
     /// assert_eq!(users.select(&adults).await?[0].name, "Ada");
-    ///
-    /// // The same query built from values. Use this form for user input.
-    /// let at_least = users.test("age", Test::Ge(18.into()))?;
-    /// let given = users.test("age", Test::Exists(true))?;
-    /// let adults = Query::new(Condition::And(vec![at_least, given]))?.limit(10);
-    /// assert_eq!(users.select(&adults).await?.len(), 1);
     /// # Ok(()) }
     /// ```
-    #[doc(alias = "filter")]
-    #[doc(alias = "find")]
-    #[doc(alias = "where")]
     pub async fn select(&self, query: &Query) -> Result<Vec<T>, Error> {
         self.search("select", Search::select(self, Cow::Borrowed(query))?).await
     }
@@ -167,6 +159,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// [`Error::BadQuery`] for an unknown attribute.
+    #[doc(hidden)]
     pub fn test(&self, attribute: &str, test: Test) -> Result<Condition, Error> {
         let schema = self.table.schema();
         let place = schema.place_of(attribute).ok_or_else(|| {
@@ -190,10 +183,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// assert_eq!(stock.fold(0, |sum, (_, pieces)| sum + pieces).await?, 42);
     /// # Ok(()) }
     /// ```
-    #[doc(alias = "iter")]
-    #[doc(alias = "for_each")]
-    #[doc(alias = "scan")]
-    #[doc(alias = "all")]
+    #[doc(hidden)]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
         let work = pin!(async move {
@@ -222,6 +212,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// A record that is not a `T` yields [`Error::Term`], and the stream continues. Any other error ends it, for
     /// example if the table moves or is transformed.
+    #[doc(hidden)]
     pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
         let objects = match stale_key_order(self).filter(|_| self.table.schema().partitions().is_none()) {
             None => streams::scan(self.table.clone(), Query::all()),

@@ -14,12 +14,10 @@ use crate::budget;
 const CONCURRENT_READS: usize = 256;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// Returns the record stored under `key`. In a bag, returns the oldest one.
+    /// Like [`get`](Self::get), for a type without `#[derive(Record)]`.
     ///
     /// # Errors
     /// See [`Table`] for the errors common to all methods.
-    #[doc(alias = "get")]
-    #[doc(alias = "find")]
     pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
         self.read_key("read", key, || self.dirty_read(key), |found| found.into_iter().next()).await
     }

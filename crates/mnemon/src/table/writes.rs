@@ -152,7 +152,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.traced("update", pin!(catalog.transaction(update))).await
     }
 
-    /// Deletes all records under `key`. Returns whether there were any.
+    /// Like [`remove`](Self::remove), for a type without `#[derive(Record)]`.
     ///
     /// # Errors
     /// [`Error::ReadOnly`].
