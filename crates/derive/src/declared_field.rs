@@ -10,11 +10,13 @@ use crate::serde_options::SerdeOptions;
 pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool) -> TokenStream {
     let (options, ty) = (SerdeOptions::of(&field.attrs), &field.ty);
     let (write, read) = (options.serializer(), options.deserializer());
+    let aliases = options.aliases();
     let has_format = write.is_some() || read.is_some();
     // The functions that a generic field names may need bounds that only serde's implementations have.
     let is_generic = is_generic(ty.to_token_stream(), &input.generics);
     if options.has_any(&["skip_serializing"]) || has_format && is_generic && !has_custom_order {
         return quote!(__support::DeclaredField {
+            aliases: &[#(#aliases),*],
             compare: ::core::option::Option::None,
             has_custom_order: false,
             form: ::core::option::Option::None,
@@ -42,7 +44,13 @@ pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool)
     let default = default.map_or(none, |value| quote!((#hooks::ENCODE)(&#value)));
     quote!({
         #format
-        __support::DeclaredField { compare: #compare, has_custom_order: #has_custom_order, form: #form, default: || #default }
+        __support::DeclaredField {
+            aliases: &[#(#aliases),*],
+            compare: #compare,
+            has_custom_order: #has_custom_order,
+            form: #form,
+            default: || #default,
+        }
     })
 }
 

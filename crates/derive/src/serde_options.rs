@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, quote};
 use syn::punctuated::Punctuated;
-use syn::{Attribute, ExprPath, LitStr, Meta, Token};
+use syn::{Attribute, Expr, ExprPath, LitStr, Meta, Token};
 
 pub(crate) struct SerdeOptions(Vec<Meta>);
 
@@ -17,6 +17,12 @@ impl SerdeOptions {
 
     pub(crate) fn has_any(&self, names: &[&str]) -> bool {
         self.0.iter().any(|option| names.iter().any(|name| option.path().is_ident(name)))
+    }
+
+    /// The values of all `alias` options.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = &Expr> {
+        let aliases = self.0.iter().filter(|option| option.path().is_ident("alias"));
+        aliases.filter_map(|option| Some(&option.require_name_value().ok()?.value))
     }
 
     /// The value of `name = "path"`.

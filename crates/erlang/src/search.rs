@@ -14,7 +14,7 @@ mod range;
 
 use std::sync::Arc;
 
-use mnemon_table::query::{Pattern, Query};
+use mnemon_table::query::{Comparison, Pattern, Query, Sort, SortKey};
 use mnemon_table::schema::Kind;
 use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::{Term, TermRef};
@@ -138,7 +138,12 @@ impl Search {
         access: Access<'_>,
         count: usize,
     ) -> Result<Vec<Object>, TableError> {
-        let query = self.query.clone().limit(count);
+        let mut query = self.query.clone().limit(count);
+        if table.kind() == Kind::OrderedSet && !table.schema().collation(0).is_plain() {
+            // The limit applies in the order of terms, as the guards do.
+            let key = SortKey { place: 0, comparison: Comparison::default(), is_descending: false };
+            query = query.sorted_by(&table.schema(), Sort { keys: vec![key], after: Vec::new() })?;
+        }
         match (access, &self.pattern) {
             (Access::Dirty, None) => table.dirty_select(&query),
             (Access::Dirty, Some(pattern)) => table.dirty_match_object(pattern),

@@ -17,6 +17,8 @@ use crate::layout::decode_term;
 /// What the macro knows about a field, and serde does not reveal.
 #[derive(Clone, Copy, Debug)]
 pub struct DeclaredField {
+    /// Its `#[serde(alias)]` names.
+    pub aliases: &'static [&'static str],
     /// Compares stored values, if the type has an order.
     pub compare: Option<Compare>,
     /// Whether the field has `#[custom_ord]`.

@@ -272,8 +272,14 @@ impl Node {
     /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
     /// and stops HTTP last. Tables remain readable through existing handles.
     pub fn shutdown(self) -> Boxed<()> {
+        self.shutdown_with(Box::pin(async {}))
+    }
+
+    /// Like [`shutdown`](Self::shutdown). Runs `cleanup` once the program's processes have stopped, while tables still work.
+    pub fn shutdown_with(self, cleanup: Boxed<()>) -> Boxed<()> {
         Box::pin(async {
             self.stop_application().await;
+            cleanup.await;
             self.base.processes.free_names().await;
             if let Some(cluster) = &self.cluster {
                 cluster.hand_over().await;
@@ -291,7 +297,7 @@ impl Node {
     }
 
     /// Stops the embedding program's processes. This is the first step of a shutdown.
-    pub async fn stop_application(&self) {
+    async fn stop_application(&self) {
         self.drain();
         self.tree.stop_application_processes().await;
     }

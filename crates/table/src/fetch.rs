@@ -9,6 +9,7 @@ mod lease;
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use mnemon_term::{Record, Term};
 use parking_lot::Mutex;
@@ -20,6 +21,9 @@ use crate::prepared::Prepared;
 use crate::schema::Schema;
 use crate::table::Table;
 pub(crate) use lease::KeyLease;
+
+/// How long an obsolete load may continue. Otherwise loads would pile up while their source hangs.
+const OBSOLETE_LOAD_LIMIT: Duration = Duration::from_secs(60);
 
 /// A loaded record, and whether to cache it.
 #[derive(Clone, Debug)]
@@ -111,6 +115,16 @@ impl Loads {
         if loads.get(key).is_some_and(|running| running.same_channel(load)) {
             loads.remove(key);
         }
+    }
+}
+
+impl Claim {
+    /// Whether nobody waits for the load, and another one has taken its place.
+    fn is_obsolete(&self) -> bool {
+        let own = self.progress.subscribe();
+        let is_replaced =
+            self.loads.0.lock().get(&self.key).is_none_or(|running| !running.same_channel(&own));
+        is_replaced && own.borrow().is_abandoned
     }
 }
 
@@ -215,10 +229,17 @@ impl Table {
 async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
     (key, lease, schema): (Term, Arc<KeyLease>, Arc<Schema>),
-    load: tokio::task::JoinHandle<Result<Load, E>>,
+    mut load: tokio::task::JoinHandle<Result<Load, E>>,
     mut claim: Claim,
 ) {
-    let answer = match load.await {
+    let ended = loop {
+        match tokio::time::timeout(OBSOLETE_LOAD_LIMIT, &mut load).await {
+            Ok(ended) => break ended,
+            Err(_) if claim.is_obsolete() => load.abort(),
+            Err(_) => {}
+        }
+    };
+    let answer = match ended {
         Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease, &schema).await,
         Ok(Err(error)) => Err(TableError::LoadFailed(error.to_string())),
         Err(stopped) if stopped.is_panic() => {

@@ -177,8 +177,7 @@ impl TableVersion {
     /// `SnapshotExpired`.
     pub async fn select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
-            let found = self.search_anywhere(selection::request(self, query)?).await?.objects()?;
-            return selection::complete(&self.current(), query, found);
+            return Box::pin(selection::select_elsewhere(self, query)).await;
         }
         let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         selection::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)

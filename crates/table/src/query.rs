@@ -7,6 +7,7 @@
 
 mod comparison;
 mod condition;
+mod envelope;
 mod equality;
 mod explain;
 mod fallback;

@@ -9,11 +9,12 @@ use mnemon_control::FormatLevel;
 use mnemon_store::StoreError;
 use mnemon_term::{RecordRef, Term};
 
+use crate::RecordScan;
 use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Position, Query, Sort};
 use crate::reading::{collect, find, spans_in};
-use crate::remote::Read;
+use crate::remote::{Read, Reply};
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::view::View;
@@ -34,6 +35,29 @@ pub(crate) fn select(
             return selection.check_attributes().and(found);
         }
     }
+}
+
+/// Runs a query on the nodes that have the table.
+pub(crate) async fn select_elsewhere(table: &TableVersion, query: &Query) -> Result<Vec<Object>, TableError> {
+    let cause = match table.search_anywhere(request(table, query)?).await.and_then(Reply::objects) {
+        Ok(found) => return complete(&table.current(), query, found),
+        Err(cause) => cause,
+    };
+    let is_widened = query.is_widened(table.router.has_level(FormatLevel::COLLATIONS));
+    let Some(catalog) = table.router.catalog().filter(|_| is_widened && !cause.is_retryable()) else {
+        return Err(cause);
+    };
+    // The reply may have been too large only because of records that the query does not want.
+    let table = catalog.table_anywhere(&table.name())?;
+    let query = query.for_scan(&table.schema())?;
+    let (mut scan, mut found) = (RecordScan::new(table.clone()), Vec::new());
+    while let Some(page) = scan.next_page().await? {
+        found.extend(table.retain_matches(&query, page)?);
+        if query.max_records().is_some_and(|limit| found.len() / 2 > limit) {
+            found = complete(&table, &query, found)?;
+        }
+    }
+    complete(&table, &query, found)
 }
 
 /// The request that finds at least the records of a query on other nodes. Pass its result to [`complete`].

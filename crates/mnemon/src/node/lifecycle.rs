@@ -50,10 +50,12 @@ impl Node {
     pub async fn shutdown(&self) {
         let mut running = self.0.node.lock().await;
         if let Some(node) = running.take() {
-            node.stop_application().await;
-            self.0.is_stopping.send_replace(true);
-            drop(tokio::time::timeout(RESIGNATION_TIMEOUT, self.0.is_stopping.closed()).await);
-            node.shutdown().await;
+            let is_stopping = self.0.is_stopping.clone();
+            let resign = async move {
+                is_stopping.send_replace(true);
+                drop(tokio::time::timeout(RESIGNATION_TIMEOUT, is_stopping.closed()).await);
+            };
+            node.shutdown_with(Box::pin(resign)).await;
         }
     }
 

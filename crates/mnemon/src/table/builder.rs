@@ -350,7 +350,7 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         })
     }
 
-    /// Serde does not say which of a field's names is an alias. An existing table or a serialized sample does.
+    /// Serde does not say which of a field's names is an alias. An existing table, the derive or a serialized sample does.
     fn attributes_with_aliases(&self) -> Result<Vec<Attribute>, Error> {
         if let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens) {
             let present = table.schema();
@@ -359,9 +359,12 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         }
         let (fields, mut notes) = (names_of::<T>(), Notes { names: Some(Vec::new()), ..Notes::default() });
         let sample = sample_with_fields::<T>(&Vec::from_iter(fields.iter().map(|names| names[0])));
-        let Some(written) =
-            sample.and_then(|sample| to_record_with_notes(&sample, &mut notes).ok()).and(notes.names)
-        else {
+        let sampled =
+            sample.and_then(|sample| to_record_with_notes(&sample, &mut notes).ok()).and(notes.names);
+        let is_name = |name: &&str| self.declared_fields.iter().all(|field| !field.aliases.contains(name));
+        let declared =
+            (!self.declared_fields.is_empty()).then(|| fields.concat().into_iter().filter(is_name).collect());
+        let Some(written) = declared.or(sampled) else {
             let choices = Vec::from_iter(fields.iter().map(|names| names.join("|"))).join(", ");
             return Err(Error::BadSchema(format!(
                 "table {:?}: cannot tell the names of the fields from their aliases; add `.attributes({choices:?})` \

@@ -77,13 +77,13 @@ impl fmt::Display for Difference {
             Setting::Access => "access",
             Setting::Ttl => "ttl",
             Setting::Unique => "unique indexes",
-            Setting::Order => "the order",
+            Setting::Order => "the sort order",
         };
         let advice = match self.setting {
             Setting::Ttl | Setting::Unique => {
                 "; to remove that, open it with `TableBuilder::remove_undeclared`"
             }
-            Setting::Order => "; searches on them scan the table until you call `Table::rebuild`",
+            Setting::Order => "; searches may scan the table until you call `Table::rebuild`",
             _ => "",
         };
         write!(f, "the definition has {setting} {}, but the table has {}{advice}", self.defined, self.actual)

@@ -166,7 +166,7 @@ pub(crate) async fn collated<T: DeserializeOwned>(
     fields: &Arc<[FieldInfo]>,
 ) -> Result<Schema, Error> {
     let collated = Layout::new::<T>(&schema, fields.clone())?.collate(&schema);
-    let is_allowed = !collated.is_collated() || catalog.allows_collations(schema.placement()).await?;
+    let is_allowed = !collated.is_collated() || catalog.allows_collations(&schema).await?;
     Ok(if is_allowed { collated } else { schema })
 }
 

@@ -44,7 +44,7 @@ impl<T> Table<T> {
         let matters = |place, wanted: &Collation| schema.is_sorted_by(place) && !is_harmless(place, wanted);
         let stale = stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, matters);
         let names = Vec::from_iter(stale.into_iter().map(|(name, _)| name)).join(", ");
-        let (defined, actual) = (format!("of the Rust types for {names}"), "another one".to_owned());
+        let (defined, actual) = (format!("of Rust for {names}"), "an outdated order".to_owned());
         Ok((!names.is_empty()).then_some(Difference { setting: Setting::Order, defined, actual }))
     }
 

@@ -125,6 +125,12 @@ async fn a_load_goes_on_when_its_caller_is_gone() {
     caller.abort();
     assert!(caller.await.unwrap_err().is_cancelled());
     go.notify_one();
+    let cached = async {
+        while pages.read("/").await.unwrap().is_none() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), cached).await.unwrap();
     let second = pages.fetch("/", async { Ok::<_, Infallible>(Load::Commit(page("/", "late"))) }).await;
     assert_eq!(second, Ok(page("/", "home")));
 }
@@ -164,4 +170,14 @@ async fn a_hung_load_blocks_its_key_only_while_its_first_callers_wait() {
     let ((has_timed_out, third), second) = tokio::join!(biased; first_and_third, within(2, Some(2)));
     assert!(has_timed_out && second.is_err());
     assert_eq!(third, Ok(Ok((1, 3))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hung_load_is_cancelled_after_another_has_replaced_it() {
+    let node = node().await;
+    let prices = node.create_table::<(u32, u32)>("prices").await.unwrap();
+    let (mut source, request) = tokio::sync::oneshot::channel::<Load<(u32, u32)>>();
+    assert!(tokio::time::timeout(Duration::from_secs(1), prices.fetch(&1, request)).await.is_err());
+    assert_eq!(prices.fetch(&1, async { Ok::<_, Error>(Load::Commit((1, 2))) }).await, Ok((1, 2)));
+    assert!(tokio::time::timeout(Duration::from_secs(61), source.closed()).await.is_ok());
 }

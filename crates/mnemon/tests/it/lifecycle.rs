@@ -146,7 +146,7 @@ async fn a_node_restarts_while_its_old_table_handles_exist() {
 }
 
 #[test]
-fn writes_fail_after_the_runtime_of_their_node_has_ended() {
+fn no_write_hangs_after_the_runtime_of_their_node_has_ended() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (node, tables) = runtime().block_on(async {
         let node =
@@ -158,9 +158,10 @@ fn writes_fail_after_the_runtime_of_their_node_has_ended() {
     });
     assert!(node.ready().unwrap_err().to_string().contains("runtime"));
     runtime().block_on(async {
-        for table in tables {
+        // A replica has its own threads, so the only one of a table keeps working.
+        for (table, fails) in tables.into_iter().zip([true, false]) {
             let written = tokio::time::timeout(Duration::from_secs(30), table.write(&(1, 1))).await;
-            assert!(written.unwrap().is_err(), "{}", table.name());
+            assert_eq!(written.unwrap().is_err(), fails, "{}", table.name());
         }
     });
 }

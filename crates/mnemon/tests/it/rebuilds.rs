@@ -153,3 +153,56 @@ async fn a_new_index_of_an_old_table_needs_no_rebuild() {
     create_as_released(&node, node.open_or_create::<(u32, Decimal)>("prices")).await;
     assert_eq!(node.open_or_create::<(u32, Decimal)>("prices").index("val").await.unwrap().differences(), []);
 }
+
+#[tokio::test]
+async fn old_indexes_still_narrow_searches_for_decimals_and_times() {
+    type Time = chrono::DateTime<chrono::FixedOffset>;
+    #[derive(Record, Serialize, Deserialize)]
+    struct Payment {
+        id: i64,
+        #[index]
+        amount: Decimal,
+        #[index]
+        at: Time,
+    }
+    let node = crate::node().await;
+    create_as_released(&node, node.define::<Payment>("payments")).await;
+    let table = node.define::<Payment>("payments").await.unwrap();
+    // The ends of December, January and February, in zones that are almost two days apart.
+    let time = |step: i64, hours: i32| {
+        let zone = chrono::FixedOffset::east_opt(hours * 3_600).unwrap();
+        chrono::DateTime::from_timestamp(1_671_900_000 + step * 60_000, 0).unwrap().with_timezone(&zone)
+    };
+    for id in 1..=110 {
+        let at = time(id, if id % 2 == 0 { 23 } else { -23 });
+        table.write(&Payment { id, amount: Decimal::new(id * 100, 3), at }).await.unwrap();
+    }
+    for id in 1..=110 {
+        let at = time(id, if id % 2 == 0 { -23 } else { 23 });
+        for (filter, expected) in [
+            (Payment::AMOUNT.eq(Decimal::new(id, 1).normalize()), 1),
+            (Payment::AT.eq(at), 1),
+            (Payment::AT.le(at), id),
+            (Payment::AT.ge(at), 111 - id),
+        ] {
+            let search = table.find().filter(filter);
+            assert!(matches!(search.explain().unwrap().access, Access::Index(_)));
+            assert_eq!(search.count().await.unwrap(), expected.unsigned_abs(), "{at}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes more than a reply between nodes may hold"]
+async fn a_search_below_level_18_is_not_limited_by_the_records_that_it_does_not_want() {
+    let cluster = TestCluster::start_with(2, |node| node.max_format_level(17)).await.unwrap();
+    let home = mnemon::Placement::Nodes(vec![cluster[1].name().to_owned()]);
+    let table = cluster[0].open_or_create::<(Decimal, String)>("large").kind(Kind::OrderedSet).copies(home);
+    let table = table.await.unwrap();
+    for key in 0..150 {
+        table.write(&(key.into(), "x".repeat(1 << 19))).await.unwrap();
+    }
+    let found = table.range(Decimal::from(9)..Decimal::from(11)).await.unwrap();
+    assert_eq!(Vec::from_iter(found.into_iter().map(|(key, _)| key)), [9, 10].map(Decimal::from));
+    cluster.shutdown().await;
+}

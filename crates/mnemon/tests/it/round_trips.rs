@@ -108,7 +108,8 @@ fn shapes(id: u32, r: &mut Random) -> Shapes {
 async fn serde_attributes_read_back_as_with_json() {
     let seed = Seed::of("serde_attributes_read_back_as_with_json");
     let (cluster, mut random) = (mnemon::testing::TestCluster::start(1).await.unwrap(), seed.random(0));
-    let partitioned = crate::placements::define(&cluster[0], "partitioned").ram();
+    let names = cluster[0].define::<Shapes>("declared").schema().unwrap().attribute_names().join(",");
+    let partitioned = crate::placements::define(&cluster[0], "partitioned").ram().attributes(&names);
     for table in [cluster[0].define::<Shapes>("declared"), partitioned] {
         let table = table.await.unwrap();
         assert_eq!(table.schema().attribute_names()[..2], ["id", "write-skipped"]);

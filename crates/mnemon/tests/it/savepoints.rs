@@ -45,3 +45,23 @@ async fn a_failed_savepoint_never_discards_other_writes_from_a_commit() {
     }
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overlap_is_remembered_when_the_transaction_reaches_another_group() {
+    let cluster = TestCluster::start(1).await.unwrap();
+    let first =
+        &cluster[0].open_or_create::<(u32, u32)>("first").copies(mnemon::Placement::All).await.unwrap();
+    let second = &define::<(u32, u32)>(&cluster[0], "partitioned").await.unwrap();
+    let overlap = |tx: Transaction| async move {
+        let both = Barrier::new(2);
+        let failing = tx.nested(async |_| {
+            both.wait().await;
+            Err::<(), _>(Error::Aborted("sold out".into()))
+        });
+        let other = async { (tx.write(first, &(1, 1)).await, both.wait().await).0 };
+        tokio::join!(biased; failing, other).1?;
+        tx.write(second, &(1, 1)).await
+    };
+    assert_eq!(cluster[0].transaction(overlap).await, Err(Error::OverlappingSavepoint));
+    cluster.shutdown().await;
+}

@@ -15,15 +15,19 @@ use crate::schema::{Placement, Schema};
 type Collations = [(String, Collation)];
 
 impl Catalog {
-    /// Whether a table with this placement may get collations. Even a local one must stay readable for the older version
+    /// Whether a table may get collations. Even a local one must stay readable for the older version
     /// to which a cluster can still be rolled back.
     ///
     /// # Errors
-    /// `NoQuorum` for a replicated table.
-    pub async fn allows_collations(&self, placement: &Placement) -> Result<bool, TableError> {
+    /// `NoQuorum` for a replicated table that does not exist yet.
+    pub async fn allows_collations(&self, schema: &Schema) -> Result<bool, TableError> {
+        // Opening a table must not need a quorum.
+        if self.table_anywhere(schema.name()).is_ok() {
+            return Ok(self.router.has_level(FormatLevel::COLLATIONS));
+        }
         match self.router.require_level(FormatLevel::COLLATIONS).await {
             Err(TableError::NeedsUpgrade { .. }) => Ok(false),
-            Err(_) if *placement == Placement::Local => Ok(false),
+            Err(_) if *schema.placement() == Placement::Local => Ok(false),
             required => required.map(|()| true),
         }
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use mnemon_store::{Kind, Source};
 
-use super::{Condition, Query, Route, Sort, SortKey, Test};
+use super::{Comparison, Condition, Query, Route, Sort, SortKey, Test};
 use crate::error::TableError;
 use crate::schema::Schema;
 
@@ -23,32 +23,61 @@ impl Query {
         if query.sort.is_some() || !query.meets_stale_order(schema) {
             return Ok(query);
         }
-        let comparison = |place| {
-            query.comparisons.get(place).cloned().unwrap_or_else(|| schema.collation(place).clone().into())
-        };
+        let comparison = |place| query.comparison_in(schema, place);
         let rebuilt = schema.with_collations(|place| comparison(place).collation);
         let mut collated = Self::clone(&query);
         collated.comparisons.0.iter_mut().for_each(|(_, comparison)| comparison.decoded = None);
-        let order = |route| match route {
-            Route::Spans(Source::Index(index), _) => Vec::from_iter(index.positions()),
-            _ => Vec::from_iter((schema.kind() == Kind::OrderedSet).then_some(0)),
-        };
-        let (places, fixed) =
-            (order(collated.route(&rebuilt)), query.planner(schema).fixed(&query.condition));
+        let (places, fixed) = (collated.route_order(&rebuilt), query.planner(schema).fixed(&query.condition));
         let is_in_order = |place: &u16| {
             *place > 0 && fixed.contains(place) || comparison(*place).is_order_of(schema.collation(*place))
         };
-        if places.is_empty() || order(query.route(schema)) == places && places.iter().all(is_in_order) {
+        if places.is_empty() || query.route_order(schema) == places && places.iter().all(is_in_order) {
             return Ok(query);
         }
-        let key = |place| SortKey { place, comparison: comparison(place), is_descending: query.reverse };
-        let sort = Sort { keys: places.into_iter().map(key).collect(), after: Vec::new() };
-        query.into_owned().sorted_by(schema, sort).map(Cow::Owned)
+        query.sorted_by_places(schema, places).map(Cow::Owned)
+    }
+
+    /// Returns a query that gives this one's result from the table's records in any order.
+    pub(crate) fn for_scan(&self, schema: &Schema) -> Result<Self, TableError> {
+        let query = self.adapted_to(schema)?;
+        if query.sort.is_some() {
+            return Ok(query.into_owned());
+        }
+        query.sorted_by_places(schema, query.route_order(schema))
+    }
+
+    fn comparison_in(&self, schema: &Schema, place: u16) -> Comparison {
+        self.comparisons.get(place).cloned().unwrap_or_else(|| schema.collation(place).clone().into())
+    }
+
+    /// The attributes in whose order the query's route has the records.
+    fn route_order(&self, schema: &Schema) -> Vec<u16> {
+        match self.route(schema) {
+            Route::Spans(Source::Index(index), _) => Vec::from_iter(index.positions()),
+            _ => Vec::from_iter((schema.kind() == Kind::OrderedSet).then_some(0)),
+        }
+    }
+
+    fn sorted_by_places(&self, schema: &Schema, places: Vec<u16>) -> Result<Self, TableError> {
+        let key = |place| SortKey {
+            place,
+            comparison: self.comparison_in(schema, place),
+            is_descending: self.reverse,
+        };
+        self.clone()
+            .sorted_by(schema, Sort { keys: places.into_iter().map(key).collect(), after: Vec::new() })
     }
 
     /// Whether the query has neither comparisons nor a sort order.
     pub(crate) fn is_plain(&self) -> bool {
         self.comparisons.is_empty() && self.sort.is_none()
+    }
+
+    /// Whether the [`portable`](Self::portable) query may find more records than this one.
+    pub(crate) fn is_widened(&self, knows_collations: bool) -> bool {
+        let sorted = self.sort.iter().flat_map(|sort| &sort.keys).map(|key| &key.comparison);
+        let mut all = self.comparisons.0.iter().map(|(_, of)| of).chain(sorted);
+        all.any(|of| !knows_collations || of.decoded.is_some())
     }
 
     /// Returns a query that another node can run, and that finds at least the records of this one.
@@ -68,10 +97,11 @@ impl Query {
         portable
     }
 
-    /// Replaces the tests that the other node cannot evaluate with the constant `unknown`. Returns whether there were none.
+    /// Replaces each test that the other node cannot evaluate with one that is `unknown` in doubt. Returns whether there
+    /// were none.
     fn relax(&self, condition: &mut Condition, unknown: bool, knows_collations: bool) -> bool {
-        let (comparison, test) = match condition {
-            Condition::On(place, test) => (self.comparisons.of(*place), test),
+        let (place, comparison, test) = match condition {
+            Condition::On(place, test) => (*place, self.comparisons.of(*place), test),
             Condition::Not(part) => return self.relax(part, !unknown, knows_collations),
             Condition::And(parts) | Condition::Or(parts) => {
                 let results = parts.iter_mut().map(|part| self.relax(part, unknown, knows_collations));
@@ -88,7 +118,11 @@ impl Query {
             *test = Test::In(synonyms);
             return true;
         }
-        *condition = if unknown { Condition::all() } else { Condition::Or(Vec::new()) };
+        *condition = if unknown {
+            comparison.envelope(place, test).unwrap_or_else(Condition::all)
+        } else {
+            Condition::Or(Vec::new())
+        };
         false
     }
 }

@@ -239,6 +239,12 @@ impl<'p> Planner<'p> {
             return Some(KeyBounds::default());
         }
         match condition {
+            Condition::On(place, test)
+                if self.collation(*place).is_plain()
+                    && let Some(envelope) = self.comparisons.of(*place).envelope(*place, test) =>
+            {
+                Self { comparisons: Comparisons::NONE, ..*self }.key_bounds(&envelope, level)
+            }
             Condition::On(place, test) => {
                 let ordered = if *place == 0 {
                     self.kind == Kind::OrderedSet

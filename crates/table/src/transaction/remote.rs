@@ -174,6 +174,7 @@ impl Transaction {
         let mut moved = served.0.attempt.lock();
         std::mem::swap(&mut *moved, attempt);
         (moved.is_served, attempt.savepoints) = (true, moved.savepoints.clone());
+        attempt.scopes = std::mem::take(&mut moved.scopes);
         sites.adopt(&tables, session);
         Ok(())
     }
