@@ -40,6 +40,8 @@ pub enum Fault {
     BridgeCut(usize),
     /// Connections to other machines are reset repeatedly.
     DropConnections,
+    /// The machines refuse connections, although their nodes run and can connect to others.
+    RefuseConnections,
     /// Links to other machines are slow.
     SlowLinks {
         /// The added delay.
@@ -77,6 +79,7 @@ impl Fault {
         Self::OneWayCut { .. } => "one-way",
         Self::BridgeCut(_) => "bridge",
         Self::DropConnections => "reset",
+        Self::RefuseConnections => "refuse",
         Self::SlowLinks { .. } => "slow-net",
         Self::FullDisk => "full",
         Self::SlowDisk { .. } => "slow-disk",
@@ -104,6 +107,7 @@ impl Fault {
             | Self::OneWayCut { .. }
             | Self::BridgeCut(_)
             | Self::DropConnections
+            | Self::RefuseConnections
             | Self::FullDisk => Some(&cluster.calm.outages),
         };
         // A peer notices an absence a few seconds late, and absences add up.
@@ -127,6 +131,7 @@ impl Fault {
             | Self::Cut
             | Self::OneWayCut { .. }
             | Self::BridgeCut(_)
+            | Self::RefuseConnections
             | Self::SlowLinks { .. }
             | Self::FullDisk
             | Self::SlowDisk { .. }
@@ -177,6 +182,7 @@ impl Fault {
         for machine in nodes.iter().map(|node| &cluster.nodes[*node].machine) {
             let (disk, mut throttles) = (&machine.disk.state, cluster.network.throttles.borrow_mut());
             match *self {
+                Self::RefuseConnections => cluster.network.refuse_connections(machine.index, is_on),
                 Self::Pause => count(&machine.pauses),
                 Self::Suspend => count(&machine.suspends),
                 Self::FullDisk if is_on => _ = disk.full.fetch_add(1, Relaxed),
@@ -222,6 +228,7 @@ impl Fault {
             | Self::Terminate
             | Self::Pause
             | Self::DropConnections
+            | Self::RefuseConnections
             | Self::SlowLinks { .. }
             | Self::FullDisk
             | Self::SlowDisk { .. }

@@ -13,12 +13,12 @@ use crate::conformance;
 use crate::invariants::availability::{self, WITHIN_MS};
 use crate::invariants::{self, Invariant, alarms, convergence, durability, events, leftovers, no_crashes};
 use crate::machine::network::Network;
-use crate::operations::tables;
+use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
-    backup_pause, forget_during_split, lost_replies, lost_target, missed_tables, outdated_partitions,
-    replaced_partitions, resumed_jobs, scale, stalled_disk, stalled_switch,
+    absent_nodes, backup_pause, forget_during_split, lost_replies, lost_target, missed_tables,
+    outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk, stalled_switch, two_copies,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -65,6 +65,24 @@ pub enum Mode {
     LostReplies,
     /// A cut that outlasts `replace_after_s`, which must be short. Needs three nodes and no tables.
     ReplacedPartitions,
+    /// The return of one of two copies, and the loss of the other. Needs three nodes and no tables.
+    ReturningCopy,
+    /// The loss of the only current copy of two. Needs three nodes and no tables.
+    OutdatedCopy,
+    /// Crashes of one of two copies while it rejoins. Needs three nodes and no tables.
+    SecondCrash,
+    /// A restart of one of two copies that loads slowly. Needs three nodes and no tables.
+    SlowStart,
+    /// Running nodes that refuse connections. Needs five nodes and no tables.
+    RefusedConnections,
+    /// A start with an empty directory, followed by one with the real one. Needs three nodes and no tables.
+    UnmountedVolume,
+    /// A restart during a cut between two replicas. Needs three nodes and no tables.
+    HiddenSource,
+    /// A leave while a spare node is down, and then the loss of a copy. Needs five nodes and no tables.
+    Substitutes,
+    /// One writer on the first node, while the second and the third are restarted in turn.
+    GracefulRestarts,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -119,6 +137,18 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
         Mode::MutualHandOver => outdated_partitions::check_mutual_hand_over(cluster).await,
+        Mode::ReturningCopy => two_copies::check_return(cluster).await,
+        Mode::OutdatedCopy => two_copies::check_outdated(cluster).await,
+        Mode::SecondCrash => two_copies::check_second_crash(cluster).await,
+        Mode::SlowStart => two_copies::check_slow_start(cluster).await,
+        Mode::RefusedConnections => absent_nodes::check_refused_connections(cluster).await,
+        Mode::UnmountedVolume => absent_nodes::check_unmounted_volume(cluster).await,
+        Mode::HiddenSource => absent_nodes::check_hidden_source(cluster).await,
+        Mode::Substitutes => absent_nodes::check_substitutes(cluster).await,
+        Mode::GracefulRestarts => {
+            create_tables(cluster).await;
+            two_copies::check_graceful_restarts(cluster).await;
+        }
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;
@@ -155,6 +185,7 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
         }
     }
     let watcher = spawn_local(alarms::watch(cluster.clone()));
+    spawn_local(membership::confirm_replacements(cluster.clone()));
     schedule::run(cluster).await;
 
     note("run", "all operations and faults have ended");

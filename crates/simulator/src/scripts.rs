@@ -1,5 +1,6 @@
 //! Runs that a scenario's operations and faults cannot express. Each is a [`Mode`](crate::Mode).
 
+pub(crate) mod absent_nodes;
 pub(crate) mod backup_pause;
 pub(crate) mod forget_during_split;
 mod latency;
@@ -13,3 +14,4 @@ pub(crate) mod scale;
 pub(crate) mod stalled_disk;
 pub(crate) mod stalled_switch;
 mod steps;
+pub(crate) mod two_copies;

@@ -17,7 +17,7 @@ const WITHIN_MS: u64 = 15_000;
 /// The longest delay between the end of a condition and the clearing of its alarm in the history.
 const CLEARS_WITHIN: Duration = Duration::from_millis(3_500);
 /// The alarms that describe a risk, and are also active while all tables work.
-const STANDING: [&str; 2] = ["one_copy", "two_nodes"];
+const STANDING: [&str; 3] = ["last_copy", "one_copy", "two_nodes"];
 
 /// Watches the calls of the clients for the whole run.
 pub(crate) async fn watch(cluster: Rc<Cluster>) {
@@ -113,7 +113,7 @@ async fn last_cleared_ms(cluster: &Cluster) -> u64 {
 }
 
 /// Whether some node has a matching alarm, or does not answer, which any monitoring system reports too.
-pub(super) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
+pub(crate) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
         let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(Duration::from_secs(1), asked).await else {

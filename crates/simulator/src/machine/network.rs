@@ -1,8 +1,7 @@
 //! The network: each machine's kernel relays the bytes of its sockets over `turmoil`'s TCP.
 //!
 //! A cut holds data back until it is healed, as retransmission does, and makes new connections wait.
-//! `turmoil`'s own partitions are not used, because they refuse connections, which tells a node that its peer
-//! has stopped.
+//! `turmoil`'s own partitions are not used, because they refuse connections, which is a different fault.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -44,6 +43,8 @@ struct Kernel {
     ports: RefCell<BTreeMap<u16, mpsc::UnboundedSender<Connection>>>,
     sockets: RefCell<Vec<Descriptor>>,
     resets: Notify,
+    /// The number of faults that make it refuse connections from other machines.
+    refusals: Cell<u32>,
     sent_bytes: Cell<u64>,
 }
 
@@ -62,8 +63,19 @@ impl Network {
     pub(crate) fn new(sim: &mut turmoil::Sim<'_>, machines: usize) -> Rc<Self> {
         let kernel = |index| {
             let (dials, requests) = mpsc::unbounded_channel();
-            let (ports, sockets, resets, sent_bytes) = Default::default();
-            (Kernel { address: sim.lookup(name(index)), dials, ports, sockets, resets, sent_bytes }, requests)
+            let (ports, sockets, resets, refusals, sent_bytes) = Default::default();
+            (
+                Kernel {
+                    address: sim.lookup(name(index)),
+                    dials,
+                    ports,
+                    sockets,
+                    resets,
+                    refusals,
+                    sent_bytes,
+                },
+                requests,
+            )
         };
         let (kernels, requests): (_, Vec<_>) = (0..machines).map(kernel).unzip();
         let (cuts, healed, throttles) = Default::default();
@@ -98,6 +110,14 @@ impl Network {
     /// Breaks all connections between a machine and the others, and discards their data in flight.
     pub(crate) fn reset_connections(&self, machine: usize) {
         self.kernels[machine].resets.notify_waiters();
+    }
+
+    /// Makes a machine refuse connections, as a stopped port forwarder does, or undoes that.
+    pub(crate) fn refuse_connections(&self, machine: usize, is_on: bool) {
+        self.kernels[machine].refusals.update(|faults| if is_on { faults + 1 } else { faults - 1 });
+        if is_on {
+            self.reset_connections(machine);
+        }
     }
 
     /// Closes the sockets and ports of a process that has ended.
@@ -207,6 +227,7 @@ impl Network {
 
     async fn answer(self: Rc<Self>, here: usize, (mut stream, peer): (TcpStream, SocketAddr)) {
         if let Some(there) = self.machine_at(peer.ip())
+            && self.kernels[here].refusals.get() == 0
             && let Some(socket) = self.enqueue(here, self.cluster_address(here), peer)
             && stream.write_u8(1).await.is_ok()
         {

@@ -1,5 +1,6 @@
 //! Operations that add and remove nodes.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use mnemon_http::api::{Changes, Nodes};
@@ -147,6 +148,30 @@ pub(crate) async fn replace(cluster: &Cluster, position: usize) -> Done {
     cluster.replace(node);
     until_ready(cluster, node).await;
     Ok(())
+}
+
+/// Follows the advice of new nodes that wait for the operator to give up their predecessors.
+pub(crate) async fn confirm_replacements(cluster: Rc<Cluster>) {
+    for turn in 0.. {
+        sleep(RETRY_AFTER).await;
+        // Leave time for the failovers after which a node is admitted without help.
+        let is_waiting = |node: &usize| {
+            !cluster.is_ready(*node) && cluster.nodes[*node].started_ms.get() + 5_000 < timeline::now().ms
+        };
+        for node in cluster.members().into_iter().filter(is_waiting) {
+            let name = machine::name(node);
+            let confirm = async {
+                let (_, advice) = http::readiness(&cluster, node).await?;
+                // A request that a fault delays could reach the cluster after the new node has joined.
+                if !advice.contains(&format!("ctl forget {name}")) || cluster.calm.is_fault_active() {
+                    return Ok(());
+                }
+                let via = cluster.running_member(turn);
+                post(&cluster, via, &format!("/api/v1/nodes/{name}/forget"), &json!({})).await
+            };
+            drop(tokio::time::timeout(RETRY_AFTER, confirm).await);
+        }
+    }
 }
 
 pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {

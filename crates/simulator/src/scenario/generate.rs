@@ -323,6 +323,7 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
         Fault::OneWayCut { is_inbound: random.chance(50) },
         Fault::BridgeCut(random.index(POSITIONS)),
         Fault::DropConnections,
+        Fault::RefuseConnections,
         Fault::SlowLinks {
             delay_ms: random.pick(&[0, 30, 200]),
             bytes_per_s: random.pick(&[30_000, 100_000, 10_000_000]),

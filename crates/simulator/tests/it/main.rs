@@ -6,6 +6,7 @@
 mod conformance;
 mod departures;
 mod handles;
+mod lost_nodes;
 mod outdated_survivor;
 mod replica_storage;
 mod scripts;

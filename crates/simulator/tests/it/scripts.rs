@@ -7,7 +7,7 @@ use mnemon_simulator::{Fault, Mode, Operation, Report, Scenario, TableOperation}
 
 use crate::runner;
 
-fn assert_passes(scenario: &Scenario, mode: Mode) -> Report {
+pub(crate) fn assert_passes(scenario: &Scenario, mode: Mode) -> Report {
     let report = runner().run_in(scenario, mode);
     if let Some(violation) = &report.violation {
         panic!("{}\n\n{violation}", report.timeline.join("\n"));

@@ -1,0 +1,67 @@
+//! Nodes that stop, crash, lose their directories or only seem to be gone.
+
+use mnemon_simulator::scenario::{Copies, Placement, Storage, TableSpec};
+use mnemon_simulator::{Mode, Scenario};
+
+use crate::scripts::assert_passes;
+
+fn cluster(nodes: usize) -> Scenario {
+    Scenario { nodes, ..Scenario::for_conformance() }
+}
+
+#[test]
+fn a_returning_copy_keeps_its_rows_and_catches_up_from_the_log() {
+    assert_passes(&cluster(3), Mode::ReturningCopy);
+}
+
+#[test]
+fn an_outdated_copy_takes_over_only_after_forget() {
+    assert_passes(&cluster(3), Mode::OutdatedCopy);
+}
+
+#[test]
+fn a_second_crash_while_rejoining_does_not_block_two_copies() {
+    assert_passes(&cluster(3), Mode::SecondCrash);
+}
+
+#[test]
+fn a_loading_node_does_not_block_two_copies() {
+    assert_passes(&cluster(3), Mode::SlowStart);
+}
+
+#[test]
+fn refused_connections_empty_no_partition() {
+    assert_passes(&cluster(5), Mode::RefusedConnections);
+}
+
+#[test]
+fn an_empty_directory_does_not_replace_the_last_copy() {
+    assert_passes(&cluster(3), Mode::UnmountedVolume);
+}
+
+#[test]
+fn a_node_is_not_ready_without_rows_that_another_member_can_reach() {
+    assert_passes(&cluster(3), Mode::HiddenSource);
+}
+
+#[test]
+fn a_table_gets_running_nodes_for_those_that_leave_or_are_lost() {
+    let mut scenario = cluster(5);
+    scenario.settings.replace_after_s = 10;
+    assert_passes(&scenario, Mode::Substitutes);
+}
+
+#[test]
+fn graceful_restarts_of_two_copies_fail_no_write_and_hardly_delay_one() {
+    let table = |(name, storage): (&str, _)| TableSpec {
+        name: name.to_owned(),
+        placement: Placement {
+            copies: Copies::Named(vec![1, 2]),
+            storage,
+            partitions: None,
+            is_eventual: false,
+        },
+    };
+    let tables = [("t1", Storage::Disc), ("t2", Storage::Ram)].map(table).into();
+    assert_passes(&Scenario { tables, ..cluster(3) }, Mode::GracefulRestarts);
+}
