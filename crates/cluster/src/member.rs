@@ -16,12 +16,14 @@ mod departures;
 mod discovering;
 mod disposable;
 mod eventual;
+mod failover;
 mod format_level;
 mod forwarding;
 mod founding;
 mod group_links;
 mod groups;
 mod hash_seed;
+mod hearing;
 mod introductions;
 mod joining;
 mod leave_job;
@@ -50,6 +52,7 @@ mod registration;
 mod rejoining;
 mod relief;
 mod removed_nodes;
+mod replacement;
 mod replica_files;
 mod secrets;
 #[cfg(feature = "resp")]
@@ -62,6 +65,7 @@ mod statistics;
 mod status;
 mod stopping;
 mod subscribers;
+mod substitutes;
 mod supervision;
 mod survey;
 mod tasks;
@@ -220,8 +224,7 @@ impl Cluster {
         let highest_level = format_level::highest_level(settings.max_format_level)?;
         catalog.hold_empty_databases();
         let directory = open_directory(path.clone()).await?;
-        let node = NodeId(directory.node());
-        let secret = secrets::from_settings(&settings);
+        let (node, secret) = (NodeId(directory.node()), secrets::from_settings(&settings));
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
         let address = links.local_addr();
@@ -247,7 +250,7 @@ impl Cluster {
             timeouts: Arc::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
-        let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;
+        let placer = Arc::downgrade(&tables) as Weak<dyn Placer>;
         catalog.router().connect(placer, Arc::downgrade(&tables) as Weak<dyn Transport>);
         let group = settings.join.iter().find_map(|word| multicast_group(word)?.ok());
         let answering = beacon.zip(group).map(|(beacon, group)| (beacon, group, advertised.clone()));
@@ -261,6 +264,7 @@ impl Cluster {
             name: name.to_owned(),
             address: advertised,
             zone: settings.zone,
+            is_disposable: settings.is_disposable,
             peers: peers.clone(),
             controller: controller.clone(),
             local_tables: loaded.shared(),
@@ -397,7 +401,7 @@ impl Cluster {
         }
     }
 
-    /// Moves data that would be lost with this node to other nodes, and transfers its leaderships.
+    /// Moves data that would be lost with this node to other nodes, and gives up its leaderships and votes.
     pub async fn hand_over(&self) {
         if self.status.is_disposable && *self.status.state.borrow() == State::In {
             self.status.leave_before_stopping().await;
@@ -408,6 +412,9 @@ impl Cluster {
         }
         for copy in self.status.copies.all() {
             hand_over(&copy).await;
+        }
+        if *self.status.state.borrow() == State::In {
+            self.status.controller.give_up_votes().await;
         }
         self.status.controller.finish_forwarded().await;
     }

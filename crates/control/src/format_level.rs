@@ -50,6 +50,8 @@ impl FormatLevel {
     pub const RECEIPTS: Self = Self(17);
     /// Adds collations in schemas, indexes and queries, and sorted queries.
     pub const COLLATIONS: Self = Self(18);
+    /// Adds failover by demotion, and substitutes for absent nodes.
+    pub const FAILOVER: Self = Self(18);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);
 }

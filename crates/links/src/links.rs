@@ -245,6 +245,12 @@ impl Links {
         self.0.local.known.read().get(&node).map(|known| known.consensus.reachability())
     }
 
+    /// Whether a connection from `node` is open. The node is then running, even if it cannot be dialled.
+    #[must_use]
+    pub fn hears(&self, node: NodeId) -> bool {
+        self.0.local.incoming.lock().range((node, 0)..=(node, u64::MAX)).any(|(_, task)| !task.is_finished())
+    }
+
     /// Returns the number of frames sent since startup, including heartbeats.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {

@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
 use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::entry::encode;
 use crate::error::GroupError;
+use crate::failover::Failover;
 use crate::group_storage::GroupStorage;
 use crate::log::SnapshotMark;
 use crate::members::Member;
@@ -78,6 +80,9 @@ impl SnapshotMeta {
         let sources: BTreeMap<u32, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.sources)).collect();
         bytes.extend(encode(&sources)?);
+        if self.machine.level >= FormatLevel::FAILOVER {
+            bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
+        }
         Ok(bytes)
     }
 
@@ -113,7 +118,9 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     let mut storages: BTreeMap<u32, GroupStorage> = take_or_default(&mut rest)?;
     let mut withdrawn: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     let mut sources: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
+    let mut failovers: BTreeMap<u32, Failover> = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
+        placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();
         placed.withdrawn = withdrawn.remove(group).unwrap_or_default();
         let uniform = if in_ram.contains(group) { GroupStorage::RAM } else { GroupStorage::DISC };

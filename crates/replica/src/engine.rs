@@ -25,7 +25,7 @@ mod timeouts;
 mod trees;
 mod two_voters;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Wake, Waker};
 
@@ -66,6 +66,8 @@ use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use resending::{Accepted, Sent};
 use thrifty::Delayed;
+pub(crate) use two_voters::FailoverInput;
+use two_voters::TwoVoters;
 
 /// Ticks between attempts to write the log on a full disk.
 const FULL_DISC_TICKS: u64 = 4;
@@ -84,8 +86,7 @@ pub(crate) enum Input {
     Summarize(tokio::sync::oneshot::Sender<LogSummary>),
     Recover(Survivors),
     Save(Box<crate::GroupDirectory>, tokio::sync::oneshot::Sender<Result<(), GroupError>>),
-    /// These members were excluded from voting.
-    Excluded(BTreeSet<u64>),
+    Failover(FailoverInput),
     Fence,
     /// Makes this member start a new generation. The number is the highest member ID of earlier generations.
     StartGeneration(members::Member, u64),
@@ -174,6 +175,7 @@ pub(crate) struct Engine {
     peer_activity: PeerActivity,
     quiescence: Quiescence,
     fence: Fence,
+    two_voters: TwoVoters,
     /// The index and data of every applied entry, for tests.
     #[cfg(test)]
     pub(crate) history: Vec<(u64, Vec<u8>)>,
@@ -228,6 +230,7 @@ impl Engine {
             peer_activity: PeerActivity::default(),
             quiescence: Quiescence::default(),
             fence: Fence::default(),
+            two_voters: TwoVoters::default(),
             #[cfg(test)]
             history: Vec::new(),
         }
@@ -253,11 +256,14 @@ impl Engine {
             Input::Summarize(reply) => drop(reply.send(self.summarize_log())),
             Input::Save(directory, reply) => drop(reply.send(self.save_to(*directory))),
             Input::Recover(survivors) => self.recover(survivors)?,
-            Input::Excluded(members) => self.continue_without(&members)?,
+            Input::Failover(input) => self.handle_failover(input)?,
             Input::Fence => self.close_fence(),
             Input::StartGeneration(own, last_member) => self.start_generation(own, last_member)?,
             Input::Lost(member) => self.member.lost(member),
-            Input::Disconnected(member, silent_ms) => self.parted(member, silent_ms)?,
+            Input::Disconnected(member, silent_ms) => {
+                self.member.mark_learner_inactive(member);
+                self.parted(member, silent_ms)?;
+            }
             Input::ReceivedSnapshot(arrived) => self.handle_snapshot(*arrived)?,
             Input::Done(done) => self.done(done),
             Input::Footprint(member, reply) => reply.send(self.footprint(member)).unwrap_or_default(),

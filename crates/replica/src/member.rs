@@ -128,8 +128,8 @@ impl Member {
             self.voters = voters.into();
         }
         let raft = &mut self.node.raft;
-        if raft.state == StateRole::Leader && raft.prs().get(raft.id).is_none() {
-            // A removed member must not stay leader, and the library does not handle that case. Members that
+        if raft.state == StateRole::Leader && !raft.prs().conf().voters().contains(raft.id) {
+            // Only a voter may stay leader, and the library does not handle that case. Members that
             // have not applied the removal may still need its vote.
             raft.become_follower(raft.term, 0);
         }
@@ -183,6 +183,15 @@ impl Member {
             })
         };
         self.voters.learners.iter().copied().filter(has_caught_up).collect()
+    }
+
+    /// Keeps a learner from being promoted until it replies again.
+    pub(crate) fn mark_learner_inactive(&mut self, number: u64) {
+        if self.voters.learners.contains(&number)
+            && let Some(progress) = self.node.raft.mut_prs().get_mut(number)
+        {
+            progress.recent_active = false;
+        }
     }
 
     /// Whether a quorum can be formed without `follower`, from this leader and the voters that are ahead of
@@ -297,6 +306,12 @@ impl Member {
     #[cfg(test)]
     pub(crate) fn campaign(&mut self) {
         drop(self.node.campaign());
+    }
+
+    /// Whether all entries are durable, and all committed ones applied. The library needs both to elect a sole voter.
+    pub(crate) fn can_campaign(&self) -> bool {
+        let log = &self.node.raft.raft_log;
+        log.persisted == log.last_index() && log.applied >= log.committed
     }
 
     /// Becomes leader immediately if this member is the only voter.

@@ -57,6 +57,11 @@ impl MemberChange {
         matches!(self, Self::Add { replaces: None, .. })
     }
 
+    /// Whether the change only demotes or removes this member.
+    pub(crate) fn takes_vote_of(&self, member: u64) -> bool {
+        matches!(self, Self::Demote(number) | Self::Remove(number) if *number == member)
+    }
+
     /// Describes the change for the log. `members` are the members before the change.
     pub(crate) fn describe(&self, members: &BTreeMap<u64, Member>) -> String {
         let node = |number: u64| format!("node {} (member {number})", node_name(members.values(), number));
@@ -142,6 +147,15 @@ impl Status {
     #[must_use]
     pub fn address_of(&self, number: u64) -> Option<&String> {
         self.members.iter().find(|member| member.number == number).map(|member| &member.address)
+    }
+
+    /// The other voter, if `number` is one of exactly two.
+    #[must_use]
+    pub fn other_voter(&self, number: u64) -> Option<u64> {
+        match self.voters[..] {
+            [one, other] | [other, one] if one == number => Some(other),
+            _ => None,
+        }
     }
 
     /// Whether a member has its final role: it is a voter, or the group has enough voters.

@@ -13,6 +13,7 @@ use mnemon_store::StoreError;
 use mnemon_store::group::EVENTUAL_GROUP;
 use serde::{Deserialize, Serialize};
 
+use crate::failover::{Failover, Grant};
 use crate::group_storage::{GroupStorage, ReplicaStorage};
 use crate::members::{Member, Status};
 use crate::registry::{RegistryChange, ReplicaPhase, ReplicaRegistry};
@@ -43,6 +44,9 @@ pub struct Placed {
     /// assigned voter is removed from the cluster. Snapshots append this field too.
     #[serde(skip)]
     pub sources: BTreeSet<u128>,
+    /// Which of two voters is current. Snapshots append this field too.
+    #[serde(skip)]
+    pub failover: Failover,
 }
 
 impl Placed {
@@ -69,6 +73,17 @@ impl Placed {
     #[must_use]
     pub fn must_replace(&self, member: u64, voters: &[u64]) -> bool {
         self.excluded.contains(&member) && voters != [member]
+    }
+
+    /// Whether a member could not continue without the other `voters`, because of an earlier failover.
+    #[must_use]
+    pub fn is_left_behind(&self, member: u64, voters: &[u64]) -> bool {
+        self.must_replace(member, voters) || voters.contains(&member) && self.failover.is_held_against(member)
+    }
+
+    fn may_continue_alone(&self, member: u64) -> bool {
+        let is_retired = self.is_in_ram() && self.registry.phase(member) != Some(ReplicaPhase::Active);
+        !is_retired && !self.excluded.contains(&member)
     }
 
     /// Whether a node is a member of the group and has its final role.
@@ -121,6 +136,12 @@ pub(crate) enum GroupChange {
     Withdraw(u128),
     /// Records that one of the group's sources has no replica.
     ReleaseSource { group: u32, node: u128 },
+    /// Lets one of two voters continue alone.
+    Grant { group: u32, grant: Grant },
+    /// Records that the group no longer depends on the holder of `grant`.
+    ReleaseGrant { group: u32, grant: Grant, floor: (u64, u64) },
+    /// Assigns a replica to another member, if the group is placed by count and still has the node `from`.
+    Substitute { group: u32, from: u128, to: u128 },
 }
 
 /// All groups except the main group, by number.
@@ -161,37 +182,23 @@ impl Groups {
             GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM),
             GroupChange::MakeWithStorage { nodes, copies, storage } => self.make(nodes, copies, storage),
             GroupChange::SavedToDisc { group, node } => {
-                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+                let placed = self.get_mut(group)?;
                 placed.storage.set(node, ReplicaStorage::Disc);
                 Ok(group)
             }
             GroupChange::ReleaseSource { group, node } => {
-                self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?.sources.remove(&node);
+                self.get_mut(group)?.sources.remove(&node);
                 Ok(group)
             }
             GroupChange::FoundAnew(group) => Ok(group),
-            GroupChange::Registry { group, change } => {
-                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
-                let generation = placed.registry.generation;
-                if !placed.registry.apply(change, &placed.nodes) {
-                    return Err(StoreError::Cancelled);
-                }
-                if placed.registry.generation != generation {
-                    // A new generation has one voter, so earlier exclusions no longer apply.
-                    let (generation, excluded) = (placed.registry.generation, take(&mut placed.excluded));
-                    let releases = matches!(change, RegistryChange::FenceAndRelease { .. });
-                    for member in excluded.into_iter().filter(|_| releases) {
-                        placed.registry.apply(RegistryChange::Release { generation, member }, &placed.nodes);
-                    }
-                }
-                Ok(group)
-            }
+            GroupChange::Registry { group, change } => self.change_registry(group, change),
             GroupChange::Generation { group, generation, member, node, others } => {
-                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+                let placed = self.get_mut(group)?;
                 let is_member = members.values().any(|member| member.node == node);
                 if !is_member || !placed.registry.start_disc_generation(generation, member, node) {
                     return Err(StoreError::Cancelled);
                 }
+                placed.failover = Failover::default();
                 placed.excluded.extend(others);
                 placed.excluded.remove(&member);
                 if placed.nodes.is_empty() {
@@ -202,21 +209,58 @@ impl Groups {
                 Ok(group)
             }
             GroupChange::Founded(group) => {
-                self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?.is_founded = true;
+                self.get_mut(group)?.is_founded = true;
                 Ok(group)
             }
             GroupChange::Exclude { group, member, by } => {
-                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
-                let is_retired =
-                    placed.is_in_ram() && placed.registry.phase(by) != Some(ReplicaPhase::Active);
-                if is_retired || placed.excluded.contains(&by) {
+                let placed = self.get_mut(group)?;
+                // A member that still asks for an exclusion may have missed a failover by grant.
+                if !placed.may_continue_alone(by) || placed.failover != Failover::default() {
                     return Err(StoreError::Closed);
                 }
                 placed.excluded.insert(member);
                 Ok(group)
             }
             GroupChange::Place { group, nodes, copies } => self.place(group, nodes, copies),
+            GroupChange::Grant { group, grant } => {
+                let placed = self.get_mut(group)?;
+                let is_granted = placed.may_continue_alone(grant.member) && placed.failover.request(grant);
+                is_granted.then_some(group).ok_or(StoreError::Cancelled)
+            }
+            GroupChange::ReleaseGrant { group, grant, floor } => {
+                self.get_mut(group)?.failover.release(grant, floor);
+                Ok(group)
+            }
+            GroupChange::Substitute { group, from, to } => {
+                let Placed { nodes, copies, .. } = self.get_mut(group)?;
+                let is_free =
+                    copies.is_some() && !nodes.contains(&to) && members.values().any(|of| of.node == to);
+                *nodes.iter_mut().find(|node| is_free && **node == from).ok_or(StoreError::Cancelled)? = to;
+                Ok(group)
+            }
         }
+    }
+
+    fn change_registry(&mut self, group: u32, change: RegistryChange) -> Result<u32, StoreError> {
+        let placed = self.get_mut(group)?;
+        let generation = placed.registry.generation;
+        if !placed.registry.apply(change, &placed.nodes) {
+            return Err(StoreError::Cancelled);
+        }
+        if placed.registry.generation != generation {
+            // A new generation has one voter, so earlier exclusions no longer apply.
+            placed.failover = Failover::default();
+            let (generation, excluded) = (placed.registry.generation, take(&mut placed.excluded));
+            let releases = matches!(change, RegistryChange::FenceAndRelease { .. });
+            for member in excluded.into_iter().filter(|_| releases) {
+                placed.registry.apply(RegistryChange::Release { generation, member }, &placed.nodes);
+            }
+        }
+        Ok(group)
+    }
+
+    fn get_mut(&mut self, group: u32) -> Result<&mut Placed, StoreError> {
+        self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))
     }
 
     fn place(&mut self, group: u32, nodes: Vec<u128>, copies: Option<u16>) -> Result<u32, StoreError> {
@@ -225,7 +269,7 @@ impl Groups {
         if !nodes.is_empty() && self.group_of(&nodes, copies, storage).is_some_and(|other| other != group) {
             return Err(StoreError::Exists("a replica group on these nodes".to_owned()));
         }
-        let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+        let placed = self.get_mut(group)?;
         (placed.nodes, placed.copies) = (nodes, copies);
         placed.withdrawn.clear();
         Ok(group)

@@ -1,7 +1,6 @@
 //! The public handle of a Raft replica. Commits are proposed, and complete when this replica has applied
 //! them.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -187,12 +186,6 @@ impl RaftReplica {
         }
     }
 
-    /// Reports the members that the main group has excluded. If this member is the only other voter, it
-    /// continues alone.
-    pub fn continue_without(&self, excluded: BTreeSet<u64>) {
-        self.send_input(Input::Excluded(excluded));
-    }
-
     /// Describes this replica's log, after all earlier calls have taken effect. `None` if the replica has closed.
     pub fn summarize_log(&self) -> impl Future<Output = Option<LogSummary>> + Send + use<> {
         let (reply, summary) = oneshot::channel();
@@ -242,7 +235,7 @@ impl RaftReplica {
     }
 
     /// Whether this replica knows that the voters have seen the last membership change. Until then, it does
-    /// not [continue alone](Self::continue_without).
+    /// not [continue alone](Self::continue_alone).
     #[must_use]
     pub fn has_confirmed_members(&self) -> bool {
         self.shared.has_confirmed_members.load(Ordering::Relaxed)

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod announcing;
+mod arbiter;
 mod leases;
 mod names;
 mod node;
@@ -14,7 +15,7 @@ mod receipts;
 mod resending;
 mod two_voters;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_disc::testing::Fate;
@@ -26,6 +27,7 @@ use mnemon_store::{
 use tokio::sync::oneshot::Receiver as Awaited;
 use tokio::sync::oneshot::error::TryRecvError;
 
+use self::arbiter::Arbiter;
 use self::node::{Frames, Node, Present, Running, member};
 use crate::engine::Engine;
 use crate::entry::{Body, encode};
@@ -57,8 +59,7 @@ struct Storm {
     writes: u64,
     /// How often a member was observed holding a lease.
     leases: u64,
-    /// The excluded members, standing in for the main group's decision.
-    excluded: BTreeSet<u64>,
+    arbiter: Arbiter,
     /// How often one of two voters continued alone.
     survivals: u64,
     /// What has been applied anywhere, by the entry's index.
@@ -80,7 +81,7 @@ impl Storm {
             cut_off: 0,
             writes: 0,
             leases: 0,
-            excluded: BTreeSet::new(),
+            arbiter: Arbiter::default(),
             survivals: 0,
             committed: BTreeMap::new(),
         };
@@ -197,34 +198,6 @@ impl Storm {
         }
     }
 
-    /// One of two voters asks to continue without the other, which may in fact still be running.
-    fn survive(&mut self, at: usize, is_certain: bool) {
-        let Some(running) = &self.nodes[at].running else { return };
-        let (own, voters) = (self.nodes[at].number, &running.engine.member.voters().voters);
-        let others: Vec<u64> = voters.iter().copied().filter(|voter| *voter != own).collect();
-        if is_certain && others.iter().any(|other| self.present.lock().contains_key(other)) {
-            return;
-        }
-        if voters.len() == 2 && others.len() == 1 && !self.excluded.contains(&own) {
-            self.survivals += 1;
-            self.excluded.extend(others);
-        }
-        // The decision may arrive late.
-        running.raft_replica.continue_without(self.excluded.clone());
-    }
-
-    /// The leader removes excluded members.
-    fn remove_excluded(&self) {
-        for running in self.nodes.iter().filter_map(|node| node.running.as_ref()) {
-            let members = running.engine.machine.members.keys();
-            if let Some(gone) = members.copied().find(|number| self.excluded.contains(number))
-                && running.engine.member.is_leader()
-            {
-                running.raft_replica.remove_member(gone);
-            }
-        }
-    }
-
     fn step(&mut self) {
         let at = self.any();
         let waiting = self.frames.lock().len() as u64;
@@ -252,11 +225,12 @@ impl Storm {
             720..740 => self.nodes[at].running.iter_mut().for_each(Running::finish_job),
             740..800 => self.tick(),
             // Served under a lease or by a ReadIndex request.
-            800..880 => {
+            800..870 => {
                 if let Some(Running { raft_replica, .. }) = &self.nodes[at].running {
                     drop(raft_replica.read());
                 }
             }
+            870..880 => self.survive(at, false),
             880 => drop(self.reserve(at, &format!("reserved by {at}"))),
             881..970 if choice < 881 + self.writes => self.ask(at),
             881..970 => {}
@@ -280,8 +254,7 @@ impl Storm {
                     raft_replica.hand_over(self.nodes[next].number);
                 }
             }
-            987 => self.survive(at, false),
-            988 => self.remove_excluded(),
+            987..989 => self.end_failovers(),
             989..992 => {
                 let fates = [Fate::Lost, Fate::Kept, Fate::Torn(choice ^ waiting)];
                 let fate = fates[usize::try_from(self.random.below(3)).unwrap()];
@@ -371,7 +344,7 @@ impl Storm {
         }
         self.tick();
         self.work();
-        self.remove_excluded();
+        self.end_failovers();
         (0..self.nodes.len()).for_each(|at| self.survive(at, true));
         (0..self.nodes.len()).for_each(|at| self.wipe_if_removed(at));
         while !self.frames.lock().is_empty() {
@@ -460,6 +433,7 @@ fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
     let (mut survivals, mut acknowledged) = (0, 0);
     for number in 0..20 * cases.max(10) {
         let mut storm = Storm::new(2, seed.random(number));
+        storm.arbiter.excludes = number % 3 == 2;
         for _ in 0..STEPS {
             storm.step();
         }

@@ -118,7 +118,7 @@ pub enum TableError {
     #[error("table {0:?} has no running change to cancel; the change has finished or was never started")]
     NoChange(String),
     /// The table is being created, or its records are being transformed, moved or restored.
-    #[error("table {0:?} is being created, transformed, moved or restored; retry when that has finished")]
+    #[error("{} is being created, transformed, moved or restored; retry when that has finished", describe_table(.0))]
     Transforming(String),
     /// The attribute has no index.
     #[error("table {table:?} has no index on {attribute:?}; add one, or use a query or pattern instead")]
@@ -231,7 +231,7 @@ fn local_data(keys: Option<u64>) -> Occupied {
     keys.map_or(Occupied::Table, Occupied::Keys)
 }
 
-fn unnamed(id: TableId) -> String {
+pub(crate) fn unnamed(id: TableId) -> String {
     format!("{UNNAMED}{}", id.0)
 }
 

@@ -267,6 +267,7 @@ fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
         ("crates/http/src/alarms/limits.rs", "\n    (\""),
         ("crates/http/src/alarms/measured.rs", "name: \""),
         ("crates/cluster/src/member/conditions.rs", "name: \""),
+        ("crates/cluster/src/member/failover.rs", "name: \""),
         ("crates/node/src/node_monitor/application.rs", "name: \""),
         ("crates/node/src/node_monitor/checks.rs", "check(\""),
     ] {

@@ -1,9 +1,9 @@
 //! Partition rebalancing. The main group's leader executes the steps of `balancing/planner.rs` one at a time.
 //!
 //! Invariants: when a node joins or leaves, only that node's share of the partitions moves. An absent node
-//! keeps its partitions for a grace period, because it may return. Only RAM partitions whose nodes have all
-//! stopped are abandoned immediately. A strong partition with several copies is never abandoned while one of its
-//! nodes is merely unreachable.
+//! keeps its partitions for a grace period, because it may return. A RAM partition is abandoned earlier only if its
+//! nodes have announced their shutdown, or if it has one copy and its node refuses connections. None is abandoned while
+//! any member hears one of its nodes, and a strong one with several copies not while one is merely unreachable.
 
 mod planner;
 
@@ -27,7 +27,7 @@ use planner::{Assignment, NodeState, Plan, Step};
 const STEP_EVERY: Duration = Duration::from_millis(200);
 /// How often the leader checks for rebalancing work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node must be known to be stopped before its RAM partitions are considered lost.
+/// How long a node must refuse connections before it counts as stopped.
 const ENDED_AFTER: Duration = Duration::from_secs(3);
 /// How long the nodes of a lost partition have to answer before it is recreated.
 const PROBE_WITHIN: Duration = Duration::from_millis(200);
@@ -52,6 +52,9 @@ impl GroupController {
             }
             if let Err(cause) = vacate_removed_node(&main).await {
                 tracing::debug!(%cause, "cannot reassign the replicas of a removed node; retrying");
+            }
+            if let Err(cause) = self.substitute_absent_nodes(&main).await {
+                tracing::debug!(%cause, "cannot reassign the replicas of an absent node; retrying");
             }
             // A partition that cannot move must not hold up the others.
             let mut failed = BTreeSet::new();
@@ -101,7 +104,7 @@ impl GroupController {
         let status = main.status().borrow().clone();
         for Member { node, number, .. } in &status.members {
             plan.nodes.extend(self.state_of(NodeId(*node)).map(|state| (*node, state)));
-            if self.peers.absence(NodeId(*node)).is_some_and(|absence| !absence.is_stopped()) {
+            if self.peers.absence(NodeId(*node)).is_some_and(|absence| !absence.has_shut_down) {
                 plan.unreachable.insert(*node);
             }
             plan.zones.extend(status.zones.get(number).map(|zone| (*node, zone.clone())));
@@ -149,8 +152,8 @@ impl GroupController {
             let members = self.copies.members();
             let holders =
                 planned.1.iter().flatten().filter(|node| members.iter().any(|of| of.node == **node));
-            if join_all(holders.map(|node| self.responds(NodeId(*node)))).await.contains(&true) {
-                return Err("one of its nodes has returned".to_owned());
+            if join_all(holders.map(|node| self.is_running(NodeId(*node)))).await.contains(&true) {
+                return Err("one of its nodes is running".to_owned());
             }
         }
         main.read().await.map_err(|cause| cause.to_string())?;
@@ -189,8 +192,9 @@ impl GroupController {
             && members.iter().any(|member| holders.contains(&member.node) && may_run(member.node))
     }
 
-    async fn responds(&self, node: NodeId) -> bool {
+    async fn is_running(&self, node: NodeId) -> bool {
         self.peers.links().call(node, encode(&Request::Meet), PROBE_WITHIN).await.is_ok()
+            || self.is_any_hidden([node].into()).await
     }
 
     /// The nodes that a RAM group is moving away from, and that may still have its rows. An absent one is judged by
@@ -202,12 +206,14 @@ impl GroupController {
         for source in placed.sources {
             let node = NodeId(source);
             let is_awaited = || match self.state_of(node) {
-                Some(state) => state != NodeState::Ended,
-                None => copies > 1 && self.peers.absence(node).is_none_or(|absence| !absence.is_stopped()),
+                None | Some(NodeState::Ended) => {
+                    copies > 1 && self.peers.absence(node).is_none_or(|absence| !absence.has_shut_down)
+                }
+                Some(_) => true,
             };
             let may_have_rows = match self.replica_state(node, group).await {
                 Some(replica) => !replica.voters.is_empty(),
-                None => is_awaited() || self.responds(node).await,
+                None => is_awaited() || self.is_running(node).await,
             };
             if may_have_rows && placed.registry.member_on(source).is_some() {
                 surviving.push(source);

@@ -29,6 +29,7 @@ impl ClusterStatus {
         }));
         alarms.extend(self.controller.outages.lock().iter().cloned());
         alarms.extend(self.controller.timeouts.lock().clone());
+        alarms.extend(self.controller.last_copy_alarms());
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),
@@ -152,19 +153,24 @@ impl ClusterStatus {
     }
 }
 
+/// The first few of some table names.
+pub(super) fn table_list(names: &[String]) -> String {
+    let more = if names.len() > MAX_NAMED_TABLES { ", …" } else { "" };
+    names[..names.len().min(MAX_NAMED_TABLES)].join(", ") + more
+}
+
 /// One combined alarm for all partitioned tables with a single copy, because there may be thousands.
 fn one_copy(names: &[String]) -> Option<Alarm> {
-    let first = names.iter().take(MAX_NAMED_TABLES).cloned().collect::<Vec<_>>().join(", ");
+    let first = table_list(names);
     let text = match names.len() {
         0 => return None,
         1 => format!(
             "{first} has one copy of each partition: if a node fails, its keys are lost or unavailable"
         ),
         count => {
-            let more = if count > MAX_NAMED_TABLES { ", …" } else { "" };
             format!(
                 "{count} tables have one copy of each partition: if a node fails, its keys are lost \
-                 or unavailable ({first}{more})"
+                 or unavailable ({first})"
             )
         }
     };

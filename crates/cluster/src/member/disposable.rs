@@ -1,4 +1,4 @@
-//! Disposable nodes, which never restart with the same data directory. They leave when they stop, and the leader
+//! Disposable nodes, whose data directories need not outlast them. They leave when they stop, and the leader
 //! removes dead members.
 //!
 //! Invariant: a member is removed only while each of its tables has enough current replicas on other nodes.

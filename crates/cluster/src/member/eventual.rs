@@ -202,7 +202,7 @@ impl GroupController {
         }
     }
 
-    /// Waits until this node has the rows of all members that can be reached and whose clocks are not too far ahead.
+    /// Waits until this node has the rows of all running members whose clocks are not too far ahead.
     pub(super) async fn eventual_caught_up(&self) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let (everywhere, until) = (&replicas.everywhere, Instant::now() + CATCH_UP_WITHIN);
@@ -218,6 +218,7 @@ impl GroupController {
         while !replicas.is_started.load(Ordering::SeqCst)
             || lacks_rows()
             || self.is_loading_partitions(replicas)
+            || self.has_source_to_load(replicas).await
         {
             sleep(PAUSE / 4).await;
         }

@@ -167,6 +167,9 @@ impl mnemon_replica::Links for GroupLinks {
     }
 
     fn may_vote(&self, member: &Member) -> bool {
+        if self.peers.stopping.has(NodeId(member.node)) || !self.peers.can_reach(NodeId(member.node)) {
+            return false;
+        }
         // An outdated placement only delays a promotion, because no replica changes from disk to RAM.
         self.placement.as_ref().is_none_or(|groups| {
             groups.borrow().get(&self.group).is_some_and(|placed| placed.storage.may_vote(member.node))

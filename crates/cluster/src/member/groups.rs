@@ -35,8 +35,6 @@ const SETTLED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const WARN_AFTER: Duration = Duration::from_secs(3);
 /// How long a group must be leaderless before a replica asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
-/// How long after startup a node waits for the other replica of a two-replica group before continuing alone.
-const PEER_STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// Keeps this node's replicas in line with the placement committed in the main group.
 #[derive(Clone, ThreadSafe)]
@@ -165,6 +163,7 @@ impl GroupController {
             && placed.is_founded
             && copy.closed().is_none()
             && now.leader.is_some()
+            && placed.failover.grant.is_none_or(|grant| now.voters == [grant.member])
             && now.members.len() == placed.nodes.len()
             && now.members.iter().all(is_in_place)
             && (!placed.is_in_ram() || has_registered_members(&placed.registry, &now))
@@ -196,6 +195,7 @@ impl GroupController {
                 let number = copy.member.membership().member;
                 if now.leader == Some(number) {
                     self.record_founded(main, group, placed).await?;
+                    self.release_grant(main, &copy, placed).await?;
                     self.remove_others(&copy, &now, placed).await?;
                     return self
                         .mark_missing_tables(main, &copy, placed)
@@ -310,40 +310,7 @@ impl GroupController {
         main.group_was_founded(group).await.map(drop).map_err(|cause| cause.to_string())
     }
 
-    /// Lets this replica continue alone when the only other voter is gone.
-    pub(super) async fn continue_without_other_voter(
-        &self,
-        main: &RaftReplica,
-        copy: &GroupCopy,
-        now: &Status,
-        placed: &Placed,
-    ) -> Result<(), String> {
-        let own = copy.member.membership().member;
-        let other = match now.voters[..] {
-            [one, other] if one == own => other,
-            [other, one] if one == own => other,
-            _ => return Ok(()),
-        };
-        let is_gone = !copy.links.is_connected(other);
-        // Give nodes that start together time to connect, because an excluded replica must reload all rows.
-        let has_waited = self.started.elapsed() >= PEER_STARTUP_GRACE;
-        let is_leaderless = copy.member.without_leader_ms().is_some();
-        if !is_leaderless || !is_gone || !has_waited || placed.excluded.contains(&own) {
-            return Ok(());
-        }
-        if !placed.excluded.contains(&other) {
-            // While a change of the voters is pending, the other replica may have writes that this one lacks.
-            if !copy.member.summarize_log().await.is_some_and(|log| log.is_one_of_two) {
-                return Ok(());
-            }
-            let excluded = main.exclude_member(copy.links.group(), other, own).await;
-            excluded.map_err(|cause| cause.to_string())?;
-        }
-        copy.member.continue_without(placed.excluded.iter().copied().chain([other]).collect());
-        Ok(())
-    }
-
-    /// Removes excluded members, and removes unassigned members once all assigned ones have caught up.
+    /// Removes excluded members and lost RAM learners, and unassigned members once all assigned ones have caught up.
     pub(super) async fn remove_others(
         &self,
         copy: &GroupCopy,
@@ -363,6 +330,9 @@ impl GroupController {
             |node: u128| node == self.peers.own().0 || self.peers.members.number_of(NodeId(node)).is_some();
         let is_removable = |member: &&Member| {
             is_excluded(member)
+                || placed.is_in_ram()
+                    && !now.voters.contains(&member.number)
+                    && self.has_lost_memory(NodeId(member.node))
                 || !placed.nodes.contains(&member.node) && (are_all_settled || !is_in_cluster(member.node))
         };
         let Some(other) = now.members.iter().find(is_removable) else { return Ok(()) };
@@ -381,6 +351,13 @@ impl GroupController {
             Reply::Later(cause) | Reply::Refused(cause) => Err(cause),
             _ => Err("unexpected reply from the group's members".to_owned()),
         }
+    }
+
+    /// Whether a node has announced its shutdown, or has refused connections for as long as it may be absent.
+    fn has_lost_memory(&self, node: NodeId) -> bool {
+        let absence = self.peers.absence(node);
+        absence
+            .is_some_and(|of| of.has_shut_down || of.is_stopped() && of.since.elapsed() >= self.replace_after)
     }
 
     /// Asks other nodes whether this replica was removed. Raft may never notify a removed member.

@@ -49,6 +49,7 @@ pub(super) struct Entering {
     pub(super) name: String,
     pub(super) address: String,
     pub(super) zone: Option<String>,
+    pub(super) is_disposable: bool,
     pub(super) peers: Arc<Peers>,
     pub(super) controller: GroupController,
     pub(super) local_tables: Shared<BoxFuture<'static, Result<(), String>>>,
@@ -103,7 +104,7 @@ impl Entering {
                     let others = opening.members().into_iter().filter(|member| member.number != own.member);
                     let addresses = others.map(|member| member.address).collect();
                     let (cluster, log) = (FormerCluster { id: own.cluster, addresses }, opening.extent());
-                    if !self.is_outdated(&cluster, log).await? {
+                    if !self.is_outdated(&cluster, own.member, log).await? {
                         return self.serve(opening, links, clock).await;
                     }
                     blocking(move || {

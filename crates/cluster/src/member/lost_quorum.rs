@@ -77,8 +77,16 @@ impl GroupController {
         let (group, own) = (copy.links.group(), copy.member.membership().member);
         let is_own_turn = |holdings: &[Holding]| {
             let logs = logs_of(holdings);
+            // Only an operator may give up the writes that one replica has acknowledged alone.
+            let current = placed.failover.grant.filter(|grant| placed.nodes.contains(&grant.node));
+            if current.is_some_and(|grant| logs.iter().all(|log| log.member != grant.member)) {
+                return false;
+            }
+            let outdated =
+                logs.iter().filter(|log| !placed.failover.is_current(log.member, log.last_entry()));
+            let excluded = outdated.map(|log| log.member).chain(placed.excluded.iter().copied()).collect();
             logs.iter().all(|log| !log.has_leader && !log.is_electable(&logs))
-                && LogSummary::most_advanced(&logs, &placed.excluded).is_some_and(|log| log.member == own)
+                && LogSummary::most_advanced(&logs, &excluded).is_some_and(|log| log.member == own)
         };
         self.stable_survey(main, group, placed, is_own_turn).await
     }

@@ -8,8 +8,10 @@ use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
 
+use super::copies::Copies;
 use super::group_links::GroupCopy;
 use super::peers::Peers;
+use super::replacement::check_dispensable;
 use super::service::{Reply, Request, decode, encode};
 
 /// How long a member tries to commit a change before the caller must retry.
@@ -22,6 +24,7 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Admits a node to the cluster.
 pub(super) async fn admit(
     copy: &GroupCopy,
+    copies: &Copies,
     catalog: &Catalog,
     (node, kept): (Member, Vec<(String, Option<u64>)>),
     from: &Peer,
@@ -45,8 +48,21 @@ pub(super) async fn admit(
         Member { address: replace_unspecified_ip(node.address, from.address), ..node },
         copy.member.membership(),
     );
+    let predecessor = |now: &Status| replaced(copy.links.peers(), own.member, now, &node);
+    let now = copy.member.status().borrow().clone();
+    let decides = now.leader == Some(own.member) && joined(copy, &now, &node).is_none();
+    let checked = predecessor(&now).ok().flatten().filter(|_| decides);
+    if checked.is_some()
+        && let Err(advice) = check_dispensable(copy, copies, catalog, &node.name).await
+    {
+        return Reply::Later(advice);
+    }
     let propose = |now: &Status| {
-        copy.member.add_member(node.clone(), replaced(copy.links.peers(), own.member, now, &node)?);
+        let replaces = predecessor(now)?;
+        if replaces.is_some() && replaces != checked {
+            return Err(Reply::Later("the cluster has changed during the request".to_owned()));
+        }
+        copy.member.add_member(node.clone(), replaces);
         Ok(())
     };
     let request = Request::Join { node: node.clone(), kept };

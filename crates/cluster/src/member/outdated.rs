@@ -13,14 +13,16 @@ use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
 use tokio::sync::watch;
 
+use super::conditions::table_list;
+use super::group_links::MAIN;
 use super::joining::{Entering, blocking};
 use super::rejoining::{FormerCluster, REJOIN};
+use super::service::{Reply, Request, decode, encode};
+use super::standing::{REPLY_WITHIN, Standing};
 use super::{ClusterStatus, State, announce};
 
 /// The file that marks a member's directory as unusable, and names the cluster to rejoin.
 pub(super) const OUTDATED: &str = "outdated";
-/// Maximum number of tables named in an error.
-const MAX_NAMED_TABLES: usize = 8;
 
 const NO_LEADER: &str = "this node's data directory is outdated, so it must rejoin as a new member, but the other \
      nodes have no leader; start the missing nodes or, if they cannot form a quorum without this one, run \
@@ -29,15 +31,35 @@ const RESTART_OUTDATED: &str = "this node was started from an older copy of its 
      process has used a copy of it; start the node again, and it rejoins the cluster as a new member";
 
 impl Entering {
-    /// Whether another member knows of a start or an acknowledgement that the main group's log lacks. Fails if the
-    /// directory is a copy of a running node's.
-    pub(super) async fn is_outdated(&self, cluster: &FormerCluster, log: LogExtent) -> Result<bool, String> {
+    /// Whether another member knows of a start or an acknowledgement that the main group's log lacks, or a disposable
+    /// node was removed. Fails if the directory is a copy of a running node's.
+    pub(super) async fn is_outdated(
+        &self,
+        cluster: &FormerCluster,
+        number: u64,
+        log: LogExtent,
+    ) -> Result<bool, String> {
         if cluster.addresses.is_empty() && self.join.is_empty() {
             return Ok(false);
         }
         self.peers.links().join_cluster(cluster.id);
         let standings = self.ask_members(&cluster.addresses).await?;
-        Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint)))
+        Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint))
+            || self.is_disposable && self.was_removed(number, &standings).await)
+    }
+
+    /// Whether a member confirms the removal of this node's member ID.
+    async fn was_removed(&self, number: u64, standings: &[Standing]) -> bool {
+        let request = encode(&Request::IsMember { group: MAIN, number });
+        for address in standings.last().map_or(&[][..], |standing| &standing.addresses) {
+            let reply = self.peers.links().call_address(address, request.clone(), REPLY_WITHIN).await;
+            match reply.ok().and_then(|(_, reply)| decode(&reply)) {
+                Some(Reply::Gone) => return true,
+                Some(Reply::Member) => break,
+                _ => {}
+            }
+        }
+        false
     }
 
     /// Moves the closed directory aside, and returns an empty one that is bound to the cluster. Waits for a leader
@@ -70,13 +92,12 @@ impl Entering {
         if tables.is_empty() {
             return Ok(());
         }
-        let more = if tables.len() > MAX_NAMED_TABLES { ", …" } else { "" };
         Err(format!(
             "this node was started from an older copy of its data directory, and cannot rejoin as a new member \
-             because it has the only replica of {}{more}. Start it with its current data directory. If that is \
-             lost, move {} out of the data directory, start the node with --join, and restore these tables from a \
-             backup",
-            tables[..tables.len().min(MAX_NAMED_TABLES)].join(", "),
+             because it has the only replica of {}. Start it with its current data directory. If that is \
+             lost, move {} out of the data directory, remove the node with `mnemon ctl forget`, start it with --join, \
+             and restore these tables from a backup",
+            table_list(tables),
             self.path.display()
         ))
     }

@@ -66,6 +66,8 @@ pub(super) struct Absence {
     pub(super) reason: Option<DownReason>,
     /// Whether it has been connected at any time since this node started.
     pub(super) was_connected: bool,
+    /// Whether it has announced its shutdown, so that its memory is certainly lost.
+    pub(super) has_shut_down: bool,
 }
 
 impl Absence {
@@ -74,7 +76,7 @@ impl Absence {
         self.reason == Some(DownReason::Silent)
     }
 
-    /// Whether the node is known to have stopped.
+    /// Whether the node refuses connections and has none to this node. It has probably stopped.
     pub(super) fn is_stopped(&self) -> bool {
         self.reason == Some(DownReason::Stopped)
     }
@@ -98,6 +100,8 @@ pub(crate) struct Peers {
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
+    /// The absent nodes that had announced their shutdown.
+    shut_down: Mutex<BTreeSet<NodeId>>,
     runtime: Handle,
     /// Whether this node has caught up since startup. Until then it admits no new members.
     pub(super) has_joined: AtomicBool,
@@ -149,6 +153,7 @@ impl Peers {
             introductions: Introductions::default(),
             absent: RwLock::default(),
             met: Mutex::default(),
+            shut_down: Mutex::default(),
             runtime: Handle::current(),
             has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
@@ -277,7 +282,10 @@ impl Peers {
             .all()
             .into_values()
             .filter_map(|node| {
-                let reachability = *reachability.get(&node)?;
+                let reachability = match *reachability.get(&node)? {
+                    Reachability::Stopped if self.links.hears(node) => Reachability::Silent,
+                    other => other,
+                };
                 let is_missing = matches!(reachability, Reachability::Stopped | Reachability::Silent);
                 if is_missing && since(&node).elapsed() >= STARTUP_GRACE {
                     self.sightings.miss(node);
@@ -299,13 +307,32 @@ impl Peers {
                         NodeLiveness::Stopped => Some(DownReason::Stopped),
                     },
                 };
-                Some((node, Absence { since: since(&node), reason, was_connected: met.contains(&node) }))
+                let has_shut_down =
+                    reason == Some(DownReason::Stopped) && self.shut_down.lock().contains(&node);
+                Some((
+                    node,
+                    Absence {
+                        since: since(&node),
+                        reason,
+                        has_shut_down,
+                        was_connected: met.contains(&node),
+                    },
+                ))
             })
             .collect();
+        self.shut_down.lock().retain(|node| absent.contains_key(node));
         drop((absent, met));
         if !are_all_connected {
             self.broadcast_gossip(&news, &reached);
         }
+    }
+
+    /// Records that a connection to a node has closed.
+    pub(super) fn note_disconnection(&self, node: NodeId) {
+        if self.stopping.has(node) {
+            self.shut_down.lock().insert(node);
+        }
+        self.stopping.remove(node);
     }
 
     /// The members that were unreachable at the last check, by main group member ID.

@@ -53,7 +53,7 @@ impl ReplicaState {
             voters => voters > 2 && placed.voting_nodes().len() == 2,
         };
         self.has_leader
-            && !placed.must_replace(self.member, &self.voters)
+            && !placed.is_left_behind(self.member, &self.voters)
             && !is_becoming_a_pair
             && is_settled(self)
             && views.iter().all(|view| !view.has_leader || view.voters.is_empty() || is_settled(view))

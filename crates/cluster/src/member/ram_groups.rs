@@ -240,6 +240,7 @@ impl GroupController {
                 return propose(main, group, release).await.map(drop);
             }
             self.record_founded(main, group, placed).await?;
+            self.release_grant(main, copy, placed).await?;
             // Add members in ascending order of ID, because the group rejects an ID below its highest.
             let next = registry.active().find(|(member, _)| *member > now.last_member);
             let Some((number, node)) = next else { return self.remove_others(copy, &now, placed).await };

@@ -119,17 +119,19 @@ impl GroupController {
             let now = status.borrow();
             now.leader.is_some()
                 && now.address_of(own).is_some()
-                && !placed.must_replace(own, &now.voters)
+                && !placed.is_left_behind(own, &now.voters)
                 && placed.is_settled(self.peers.own().0, &now)
         };
         // Check the status again after the read, because it may have been outdated.
         is_settled() && copy.member.read().await.is_ok() && is_settled()
     }
 
-    /// Whether the group has a leader that can send the rows, or is able to recover without help.
+    /// Whether the group has a leader that can send the rows, is able to recover without help, or has a node that
+    /// only other members reach.
     async fn has_source(&self, group: u32, placed: &Placed) -> bool {
         let mut holders = placed.registry.replicas.values().map(|replica| NodeId(replica.node));
         placed.is_in_ram() && holders.all(|node| self.peers.can_reach(node))
             || self.has_leader(group, placed).await
+            || self.is_any_hidden(placed.voting_nodes().into_iter().map(NodeId).collect()).await
     }
 }

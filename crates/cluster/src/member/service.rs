@@ -17,6 +17,7 @@ use super::addresses::receive_address;
 use super::alarms::receive_alarms;
 use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
+use super::failover::demote_stopping_voter;
 use super::forwarding;
 use super::group_links::{GroupCopy, MAIN};
 use super::membership::{admit, admit_to_group, remove, remove_node};
@@ -103,6 +104,10 @@ pub(super) enum Request {
     SentinelPort,
     /// The sender is running its job to leave. The receiver only publishes the event.
     LeaveStarted,
+    /// Make the sender a learner of a group with two voters, because it is about to stop. Older versions reject this.
+    DemoteSender { group: u32 },
+    /// Report whether any of these nodes has a connection to the receiver. Older versions reject this.
+    Hears(Vec<u128>),
 }
 
 impl Request {
@@ -113,6 +118,7 @@ impl Request {
             | Self::Part { group, .. }
             | Self::Remove { group, .. }
             | Self::RemoveSender { group }
+            | Self::DemoteSender { group }
             | Self::Retire { group }
             | Self::CatchUp { group }
             | Self::IsMember { group, .. }
@@ -160,6 +166,8 @@ pub(super) enum Reply {
     Standing(Standing),
     /// The reply to [`Request::FormatLevel`].
     FormatLevel(FormatLevel),
+    /// The reply to [`Request::Hears`].
+    Heard(bool),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -213,8 +221,13 @@ impl Handler for Service {
                 });
             };
             encode(&match request {
-                Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
+                Some(Request::Join { node, kept }) => {
+                    admit(&main, &copies, &catalog, (node, kept), &from).await
+                }
                 Some(Request::Meet) => Reply::Member,
+                Some(Request::Hears(nodes)) => {
+                    Reply::Heard(nodes.into_iter().any(|node| peers.links().hears(NodeId(node))))
+                }
                 Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
                 Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
@@ -256,7 +269,9 @@ impl Handler for Service {
                     forwarding::serve(&peers, &catalog, protocol, &request).await
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
-                    Some(Some(copy)) => handle_group_request(&catalog, copy, request, &from).await,
+                    Some(Some(copy)) => {
+                        handle_group_request(&main.member, &catalog, copy, request, &from).await
+                    }
                     Some(None) => Reply::NoCopy,
                     None => unknown(),
                 },
@@ -271,7 +286,7 @@ impl Handler for Service {
 
     fn parted(&self, node: NodeId, silence: Duration) {
         if let Some(peers) = self.peers.upgrade() {
-            peers.stopping.remove(node);
+            peers.note_disconnection(node);
         }
         self.for_each_shared_replica(node, |copy, number| copy.parted(number, silence));
     }
@@ -295,7 +310,13 @@ fn unknown() -> Reply {
 }
 
 /// Handles a request addressed to this node's replica of a group.
-async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Request, from: &Peer) -> Reply {
+async fn handle_group_request(
+    main: &RaftReplica,
+    catalog: &Catalog,
+    copy: GroupCopy,
+    request: Request,
+    from: &Peer,
+) -> Reply {
     match request {
         Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
         Request::Part { part, .. } => receive_snapshot_part(copy, from.node, part).await,
@@ -305,6 +326,7 @@ async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Reque
         }
         Request::IsMember { .. } => Reply::Member,
         Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
+        Request::DemoteSender { .. } => demote_stopping_voter(main, &copy, from.node).await,
         Request::Retire { group } => {
             catalog.leave_group(group, true);
             // Requests still in flight after the timeout fail with an unknown outcome.

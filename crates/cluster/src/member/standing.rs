@@ -19,7 +19,7 @@ use super::joining::Entering;
 use super::service::{Reply, Request, decode, encode};
 
 /// How long silent members delay the start if the leader does not reply.
-const REPLY_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// How long the node's previous address delays the start if its machine has just become silent.
 const ORIGINAL_WITHIN: Duration = Duration::from_secs(1);
 

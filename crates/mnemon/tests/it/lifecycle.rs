@@ -68,7 +68,7 @@ async fn disposable_nodes_are_replaced_while_one_is_dead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_disposable_node_stays_a_member_while_a_table_depends_on_it() {
+async fn a_dead_disposable_node_stays_a_member_if_a_table_depends_on_it_and_otherwise_rejoins() {
     let mut cluster = TestCluster::start_with(5, disposable).await.unwrap();
     let only_on_n1 = define::<Pair>(&cluster[0], "remote").await.unwrap();
     only_on_n1.write(&(1, 1)).await.unwrap();
@@ -76,7 +76,12 @@ async fn a_dead_disposable_node_stays_a_member_while_a_table_depends_on_it() {
     cluster.kill(2).await;
     members_become(&cluster[0], 4).await;
     cluster.restart(1).await.unwrap();
-    assert_eq!(define::<Pair>(&cluster[1], "remote").await.unwrap().read(&1).await.unwrap(), Some((1, 1)));
+    // The node that was removed joins again, although it still has its directory.
+    cluster.restart(2).await.unwrap();
+    members_become(&cluster[0], 5).await;
+    for node in [&cluster[1], &cluster[2]] {
+        assert_eq!(define::<Pair>(node, "remote").await.unwrap().read(&1).await.unwrap(), Some((1, 1)));
+    }
     cluster.shutdown().await;
 }
 

@@ -98,6 +98,9 @@ impl Engine {
             return Ok(());
         }
         let change = MemberChange::from_entry(&entry.context)?;
+        if let Some(change) = &change {
+            self.note_change_of_pair(entry.index, change);
+        }
         self.machine.note_member_change(entry.index, change.as_ref().is_some_and(MemberChange::keeps_voters));
         if self.member.is_leader() {
             self.confirm_members(entry.index)?;

@@ -24,10 +24,15 @@ impl Engine {
         members::node_name(self.machine.members.values(), member)
     }
 
+    /// A change that this member has made in memory only.
+    pub(super) fn unlogged_change(&self) -> Option<MemberChange> {
+        let demotion = self.two_voters.unlogged_demotion.map(MemberChange::Demote);
+        self.unlogged_recovery.clone().map(MemberChange::Recover).or(demotion)
+    }
+
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {
-        // Log a recovery first. Later changes assume its configuration, so a replay of the log must apply it
-        // before them.
-        let change = match self.unlogged_recovery.clone().map_or(change, MemberChange::Recover) {
+        // Later changes assume the configuration of an unlogged one, so a replay of the log must apply it first.
+        let change = match self.unlogged_change().unwrap_or(change) {
             MemberChange::Add { mut member, replaces } => {
                 if self.machine.members.values().any(|known| known.node == member.node) {
                     return Ok(());
@@ -41,7 +46,7 @@ impl Engine {
                 MemberChange::Add { member, replaces }
             }
             // Never remove the last voter, because the group could no longer commit.
-            MemberChange::Remove(number)
+            MemberChange::Remove(number) | MemberChange::Demote(number)
                 if !self.machine.members.contains_key(&number) || self.member.voters().voters == [number] =>
             {
                 return Ok(());
@@ -107,8 +112,8 @@ impl Engine {
 
     /// The next voter change to propose, if this member is the leader.
     pub(super) fn next_voter_change(&self) -> Option<MemberChange> {
-        if let Some(survivors) = &self.unlogged_recovery {
-            return Some(MemberChange::Recover(survivors.clone()));
+        if let Some(change) = self.unlogged_change() {
+            return Some(change);
         }
         if self.machine.group > 0 {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can

@@ -5,7 +5,7 @@
 //! applied, the replica writes no snapshot and proposes no other membership change, so a restart undoes the
 //! recovery.
 
-use super::Engine;
+use super::{Engine, TwoVoters};
 use crate::directory::GroupDirectory;
 use crate::error::GroupError;
 use crate::members::MemberChange;
@@ -95,6 +95,7 @@ impl Engine {
 
     /// Makes `survivor` the only voter in this replica's Raft configuration.
     pub(super) fn force_single_voter(&mut self, survivor: u64) -> Result<(), GroupError> {
+        self.two_voters = TwoVoters::default();
         if self.member.voters().is_joint() {
             self.member.apply_change(None)?;
         }

@@ -113,12 +113,11 @@ impl Engine {
             self.shorten_log(index);
         }
         let needs_space = self.full_discs.has(self.base.own) && self.journal.written() > 0;
-        let is_due = is_wanted
-            || needs_space
-            || self.has_unsaved_trees()
-            || self.journal.written() >= self.context.timing.snapshot_bytes;
+        let is_large =
+            self.has_unsaved_trees() || self.journal.written() >= self.context.timing.snapshot_bytes;
+        let is_due = is_wanted || needs_space || is_large && !self.awaits_second_voter();
         let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
-        if !is_due || !may_start || self.unlogged_recovery.is_some() || index <= self.base.index {
+        if !is_due || !may_start || self.unlogged_change().is_some() || index <= self.base.index {
             return Ok(());
         }
         if !self.machine.transactions.fits_in_snapshot() {

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::{GroupChange, Placed};
 use crate::entry::{Body, JobStep};
+use crate::failover::Grant;
 use crate::group_storage::{GroupStorage, ReplicaStorage};
 use crate::members::Member;
 use crate::proposals::Answer;
@@ -135,6 +136,30 @@ impl RaftReplica {
         by: u64,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Exclude { group, member, by })
+    }
+
+    /// Requests a [`Grant`]. Returns `false` if its member may lack acknowledged writes.
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group); `NoGroup`.
+    pub async fn request_grant(&self, group: u32, grant: Grant) -> Result<bool, StoreError> {
+        is_applied(self.propose_group_change(GroupChange::Grant { group, grant })).await
+    }
+
+    /// Releases a grant that its group has [outlived](Self::outlive).
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group); `NoGroup`.
+    pub async fn release_grant(&self, group: u32, grant: Grant, floor: (u64, u64)) -> Result<(), StoreError> {
+        self.propose_group_change(GroupChange::ReleaseGrant { group, grant, floor }).await.map(drop)
+    }
+
+    /// Moves one replica of a group that is placed by count. Returns `false` if its placement no longer allows that.
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group); `NoGroup`.
+    pub async fn substitute_node(&self, group: u32, from: u128, to: u128) -> Result<bool, StoreError> {
+        is_applied(self.propose_group_change(GroupChange::Substitute { group, from, to })).await
     }
 
     /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement, and keep

@@ -53,6 +53,8 @@ impl StateMachine {
                     None => self.update_groups(Groups::fill),
                 }
             }
+            // A data group demotes only a member that is gone or is about to stop.
+            MemberChange::Demote(gone) if self.group > 0 => self.release_all(to, *gone)?,
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;

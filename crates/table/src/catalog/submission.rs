@@ -10,7 +10,7 @@ use mnemon_store::{
 
 use super::{Catalog, Tables};
 use crate::diagnostics::Diagnostics;
-use crate::error::TableError;
+use crate::error::{TableError, unnamed};
 use crate::table::Table;
 
 /// The tables that a commit may touch, captured when it was submitted.
@@ -42,6 +42,10 @@ impl CommitTables {
         };
         match self.table(*id) {
             Some(table) => table.explain_for_first_version(error),
+            // The table was replaced after the caller had looked it up.
+            None if matches!(error, StoreError::WriteLocked(_) | StoreError::NoTable(_)) => {
+                TableError::Transforming(unnamed(*id))
+            }
             None => error.into(),
         }
     }

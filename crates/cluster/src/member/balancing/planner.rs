@@ -34,7 +34,7 @@ pub(super) enum NodeState {
     Up,
     /// Unreachable, but keeps its partitions.
     Away,
-    /// Like `Away`, but its RAM data is lost.
+    /// Like `Away`, but it has probably stopped.
     Ended,
     /// Gives up the partitions that would be lost when it stops.
     Stopping,
@@ -48,7 +48,7 @@ pub(super) struct Plan {
     pub(super) tables: Vec<Assignment>,
     /// A node that is not listed is lost, and its replicas are reassigned.
     pub(super) nodes: BTreeMap<u128, NodeState>,
-    /// The absent members that are not known to have stopped. They may have their rows even if they count as lost.
+    /// The absent members that have not announced a shutdown. They may have their rows even if they count as lost.
     pub(super) unreachable: BTreeSet<u128>,
     pub(super) zones: BTreeMap<u128, String>,
     /// Partitions that must not move, as (table, partition).
@@ -160,8 +160,10 @@ impl<'p> TablePlan<'p> {
                 holders.iter().copied().filter(|node| self.plan.nodes.contains_key(node)).collect();
             let is_empty = *in_ram && nodes.iter().all(|node| self.is(*node, NodeState::Ended));
             // Unreachable replicas of a strong partition have acknowledged writes, and may still accept more.
-            let is_unreachable = |node| self.plan.unreachable.contains(node);
-            if is_empty && *copies > 1 && !is_eventual && holders.iter().any(is_unreachable) {
+            // Those of an eventual one are awaited until they count as lost.
+            let is_awaited =
+                |node| self.plan.unreachable.contains(node) && (!is_eventual || nodes.contains(node));
+            if is_empty && *copies > 1 && holders.iter().any(is_awaited) {
                 return None;
             }
             let staying: Vec<u128> = nodes.iter().copied().filter(|node| !goes(*node)).collect();

@@ -184,6 +184,21 @@ impl GroupController {
         !self.assigned_replicas().all(serves)
     }
 
+    /// Whether a partition has begun to serve without any other replica's rows, although one of them is running.
+    pub(super) async fn has_source_to_load(&self, replicas: &EventualReplicas) -> bool {
+        let (serving, mut sources) = (replicas.serving(), BTreeSet::new());
+        for (group, id) in self.assigned_replicas() {
+            let others = self.own_and_others(group).1;
+            if serving
+                .get(&id)
+                .is_some_and(|unloaded| others.iter().all(|other| unloaded.contains(&other.id)))
+            {
+                sources.extend(others.into_iter().map(|other| other.node));
+            }
+        }
+        self.is_any_hidden(sources.clone()).await || sources.iter().any(|node| self.peers.can_reach(*node))
+    }
+
     /// Runs a replica for each partition assigned to this node, until the node stops.
     pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>, route: &Route) {
         let Some(replicas) = self.peers.eventual.get() else { return };
