@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use mnemon_store::{Collection, Row, Value};
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError};
-use mnemon_term::{RecordRef, Term, to_record_with_notes, to_term};
+use mnemon_term::{RecordRef, Term, from_record, to_record_with_notes, to_term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -140,10 +140,26 @@ impl<T: DeserializeOwned> Codec<T> {
     ///
     /// # Errors
     /// `Term`, naming the table and key, if the record is not a valid `T`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn value(&self, table: &Table, version: u64, record: RecordRef<'_>) -> Result<T, TableError> {
         // Check the layout version after reading the record. A new version is published before any record is
         // written in the new layout, so this order cannot miss a change.
+        if Some(table.shape()) == self.shape
+            && self.layout.is_direct()
+            && let Ok(value) = from_record(record)
+        {
+            return Ok(value);
+        }
+        self.decode_with_layout(table, version, record)
+    }
+
+    #[inline(never)]
+    fn decode_with_layout(
+        &self,
+        table: &Table,
+        version: u64,
+        record: RecordRef<'_>,
+    ) -> Result<T, TableError> {
         if Some(table.shape()) == self.shape
             && let Ok(value) = self.layout.read(record, Some(self.serializer))
         {
@@ -173,7 +189,8 @@ impl<T: DeserializeOwned> Codec<T> {
     }
 
     /// Decodes the first record of a row.
-    #[inline]
+    // A call would copy the value once more.
+    #[inline(always)]
     pub(crate) fn first(&self, table: &Table, row: &Row) -> Result<Option<T>, TableError> {
         match row.value() {
             // Fast path for all tables except bags. It avoids building the `bodies` iterator, which is larger

@@ -75,6 +75,9 @@ impl Node {
 }
 
 impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
+    /// Whether the key has `#[serde(with)]`. As a constant, it costs the reads of other types nothing.
+    const HAS_KEY_FORM: bool = matches!(T::FIELDS, [DeclaredField { form: Some(_), .. }, ..]);
+
     /// Returns the record stored under `key`. In a bag, returns the oldest one.
     ///
     /// # Errors
@@ -83,10 +86,12 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
     where
         T::Key: Borrow<K>,
     {
-        match self.converted_key(key)? {
-            Some(key) => Box::pin(self.read(&key)).await,
-            None => self.read(key).await,
+        if Self::HAS_KEY_FORM
+            && let Some(key) = self.converted_key(key)?
+        {
+            return Box::pin(self.read(&key)).await;
         }
+        self.read(key).await
     }
 
     /// Deletes all records under `key`. Returns whether there were any.

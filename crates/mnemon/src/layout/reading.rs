@@ -7,6 +7,12 @@ use super::variants::{as_maps, choices, heads};
 use super::{Layout, Serializer, UNDEFINED};
 
 impl Layout {
+    /// Whether the fields are the attributes in their order, so that `from_record` fails or gives the result of `read`.
+    #[inline]
+    pub(crate) fn is_direct(&self) -> bool {
+        self.is_positional && !self.has_hidden_parts
+    }
+
     /// Decodes a record. If an `untagged` enum can read it in several ways, the `serializer` finds the one that was written.
     #[inline]
     pub(crate) fn read<T: DeserializeOwned>(
