@@ -107,8 +107,8 @@ fn check_quorum_fails_until_a_restarted_replica_has_the_rows() {
     wait_until(|| check().status.success());
     cluster.stop(2);
     cluster.cut(1, &[2], false);
-    // The node becomes ready, but the partitions that it shares with the second node are empty.
-    cluster.restart(2);
+    // The partitions that the node shares with the second node stay empty.
+    cluster.restart_without_waiting(2);
     wait_until(|| {
         let output = check();
         let text = String::from_utf8_lossy(&output.stdout);

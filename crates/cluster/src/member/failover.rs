@@ -13,11 +13,12 @@ use super::HAND_OVER_WITHIN;
 use super::conditions::table_list;
 use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
-use super::probe::ProbeError;
 use super::service::{Reply, Request, encode};
 
 /// How long a node that has just started waits for the other voter, which may be starting too.
 const PEER_STARTUP_GRACE: Duration = Duration::from_secs(5);
+/// How long two connected voters have to elect a leader.
+const ELECTION_WITHIN_MS: u64 = 2_000;
 
 fn has_grants(main: &RaftReplica) -> bool {
     main.status().borrow().level >= FormatLevel::FAILOVER
@@ -41,9 +42,12 @@ impl GroupController {
     ) -> Result<(), String> {
         let (group, own) = (copy.links.group(), copy.member.membership().member);
         let Some(other) = now.other_voter(own) else { return Ok(()) };
-        let is_due =
-            copy.member.without_leader_ms().is_some() && self.started.elapsed() >= PEER_STARTUP_GRACE;
-        if !is_due || placed.excluded.contains(&own) || !self.is_gone(main, copy, other).await {
+        let Some(leaderless_ms) = copy.member.without_leader_ms() else { return Ok(()) };
+        // A connected voter may be loading, or its disk may hang. An exclusion would discard its rows.
+        let is_stuck = has_grants(main) && leaderless_ms >= ELECTION_WITHIN_MS;
+        let is_gone = is_stuck || !copy.links.is_connected(other);
+        let is_able = !placed.excluded.contains(&own) && copy.member.allocation_failure().is_none();
+        if !is_gone || !is_able || self.started.elapsed() < PEER_STARTUP_GRACE {
             return Ok(());
         }
         let Some(grant) = possible_grant(copy).await else { return Ok(()) };
@@ -58,18 +62,6 @@ impl GroupController {
             main.request_grant(group, grant).await.map_err(|cause| cause.to_string())?;
         }
         Ok(())
-    }
-
-    /// Whether a member is unreachable or still loading. An exclusion would discard what it is loading.
-    async fn is_gone(&self, main: &RaftReplica, copy: &GroupCopy, member: u64) -> bool {
-        let node = copy.links.numbers().node_of(member).filter(|node| self.peers.can_reach(*node));
-        let Some(node) = node else { return true };
-        has_grants(main)
-            && match self.probe(node, copy.links.group()).await {
-                Ok(Some(state)) => state.voters.is_empty(),
-                Ok(None) | Err(ProbeError::NotServing | ProbeError::Unreachable) => true,
-                Err(ProbeError::TimedOut) => false,
-            }
     }
 
     /// On the leader, releases the group's grant once another replica is current again.

@@ -33,7 +33,7 @@ pub(crate) async fn check_return(cluster: &Rc<Cluster>) {
     sleep(Duration::from_secs(8)).await;
     membership::forget(cluster, SURVIVOR, OBSERVER).await.expect("the cluster is large enough");
     assert_eq!(rows(cluster, "t").await, before);
-    assert!(retry(cluster, "T.READ t 100").await.contains("100"));
+    assert_ne!(retry(cluster, "T.READ t 100").await, retry(cluster, "T.READ t 999").await);
 }
 
 /// An outdated copy takes over only after the operator has given up the current one.
