@@ -166,7 +166,9 @@ pub(crate) async fn collated<T: DeserializeOwned>(
     fields: &Arc<[FieldInfo]>,
 ) -> Result<Schema, Error> {
     let collated = Layout::new::<T>(&schema, fields.clone())?.collate(&schema);
-    let is_allowed = !collated.is_collated() || catalog.allows_collations(&schema).await?;
+    // Asking also raises the level of a new cluster, which irregular fields may need for their first write.
+    let needs_level = collated.is_collated() || fields.iter().any(|field| field.is_irregular);
+    let is_allowed = !needs_level || catalog.allows_collations(&schema).await?;
     Ok(if is_allowed { collated } else { schema })
 }
 
