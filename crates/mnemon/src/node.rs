@@ -72,7 +72,7 @@ struct Running {
     /// Runs the background work of table handles that are opened outside a runtime.
     runtime: Option<Handle>,
     /// Taken by the first caller of `shutdown`. Later callers wait on the lock until shutdown completes.
-    node: Mutex<Option<mnemon_node::Node>>,
+    node: Arc<Mutex<Option<mnemon_node::Node>>>,
     /// Set at shutdown. Each caller of `lead` holds a receiver until it has released its lock.
     is_stopping: watch::Sender<bool>,
     /// See [`lifecycle::watch_runtime`].
@@ -94,7 +94,7 @@ impl Running {
             lifecycle: node.lifecycle(),
             failure: node.failed().boxed().shared(),
             runtime: Handle::try_current().ok(),
-            node: Mutex::new(None),
+            node: Arc::default(),
             is_stopping: watch::Sender::new(false),
             _runtime_watch: None,
         }
@@ -119,7 +119,7 @@ impl Node {
         let running = Running::of(&node);
         Self(Arc::new(Running {
             _runtime_watch: Some(lifecycle::watch_runtime(node.lifecycle())),
-            node: Mutex::new(Some(node)),
+            node: Arc::new(Mutex::new(Some(node))),
             is_for_development,
             ..running
         }))

@@ -49,7 +49,7 @@ impl Locks {
     ///
     /// # Errors
     /// The permanent errors of [`acquire`](Self::acquire). The loss of a quorum only delays the election.
-    /// [`Error::Unsupported`] for a lease below 100 ms. [`Error::Store`] when the node is shut down.
+    /// [`Error::Unsupported`] for a lease below 100 ms. [`Error::Store`] once the node has shut down.
     #[doc(alias = "elect")]
     #[doc(alias = "singleton")]
     pub async fn lead<W: Future>(
@@ -82,9 +82,13 @@ impl Locks {
         };
         tokio::select! {
             biased;
-            () = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) } => Err(StoreError::Closed.into()),
-            led = lead => led,
+            () = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) } => {}
+            led = lead => return led,
         }
+        // The program may exit on this error, so let the shutdown finish first.
+        drop(stopping);
+        self.node.shutdown().await;
+        Err(StoreError::Closed.into())
     }
 
     /// Waits until this caller is the leader. Also returns a time before the start of its lease.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mnemon_node::Lifecycle;
 use tokio::sync::{oneshot, watch};
+use tokio::task::JoinError;
 
 use super::Node;
 
@@ -43,19 +44,26 @@ impl Node {
 
     /// Stops the node: stops accepting Redis clients, closes their connections, and ends background work and
     /// subscriptions. It stops [leaders](crate::Locks::lead) and global servers, so that other nodes take over at once.
-    /// Every caller waits until shutdown is complete.
+    /// Every caller waits until shutdown is complete. It continues if the future is dropped; in that case, call this
+    /// again before the program exits.
     ///
     /// Local RAM tables stay usable, but their expired records are only hidden, not deleted. Writes to tables on disk
     /// and to replicated tables fail.
     pub async fn shutdown(&self) {
-        let mut running = self.0.node.lock().await;
-        if let Some(node) = running.take() {
-            let is_stopping = self.0.is_stopping.clone();
-            let resign = async move {
-                is_stopping.send_replace(true);
-                drop(tokio::time::timeout(RESIGNATION_TIMEOUT, is_stopping.closed()).await);
-            };
+        let mut running = self.0.node.clone().lock_owned().await;
+        let Some(node) = running.take() else { return };
+        let is_stopping = self.0.is_stopping.clone();
+        let resign = async move {
+            is_stopping.send_replace(true);
+            drop(tokio::time::timeout(RESIGNATION_TIMEOUT, is_stopping.closed()).await);
+        };
+        // Stopping makes the program's other futures fail, so a `select!` may drop this one.
+        let shutdown = tokio::spawn(async move {
             node.shutdown_with(Box::pin(resign)).await;
+            drop(running);
+        });
+        if let Err(Ok(panic)) = shutdown.await.map_err(JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
         }
     }
 

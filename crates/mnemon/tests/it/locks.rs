@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use mnemon::otp::Agent;
 use mnemon::testing::TestCluster;
 use mnemon::{ManualClock, Node};
 use tokio::sync::{Mutex, mpsc};
@@ -105,4 +107,30 @@ async fn a_shutdown_releases_the_locks_of_running_and_of_cancelled_leaders() {
         others.lead(name, lease, async |_| ()).await.unwrap();
     }
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_shutdown_completes_although_the_end_of_a_leader_drops_its_future() {
+    for does_work_fail in [true, false] {
+        let node = crate::node().await;
+        // The shutdown first waits for this process, and closes the channels last.
+        let _process = Agent::begin(|| 1).start(node.system()).await.unwrap();
+        let mut subscriber = node.subscribe("news").await;
+        let (locks, elected) = (node.locks("locks").await.unwrap(), tokio::sync::Notify::new());
+        let work = |_| async {
+            elected.notify_one();
+            while !does_work_fail || node.ready().is_ok() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = locks.lead("scheduler", Duration::from_secs(10), work) => {}
+            () = async { elected.notified().await; node.shutdown().await } => {}
+        }
+        if does_work_fail {
+            node.shutdown().await;
+        }
+        assert!(matches!(subscriber.recv().now_or_never(), Some(None)), "{does_work_fail}");
+    }
 }
