@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_table::join::Typing;
 use mnemon_table::query::{Compare, Comparison, Decoded};
 use mnemon_table::schema::{FieldType, Kind, Schema};
-use mnemon_term::{Collation, Member, Record, Term, TermRef};
+use mnemon_term::{Collation, Record, Term, TermRef};
 use serde::de::DeserializeOwned;
 
 use crate::derive_support::DeclaredField;
@@ -41,7 +41,7 @@ impl FieldInfo {
         let (order, field_type) = (Order::of(part), part.field_type());
         let (has_hidden_parts, is_irregular) = (order.has_hidden_parts, order.is_irregular);
         let mut comparison = match declared.and_then(|declared| Some((declared, declared.compare?))) {
-            Some((declared, compare)) => refine(order, &field_type, declared, compare),
+            Some((declared, compare)) => refine(order, declared, compare),
             None => order.collation.into(),
         };
         // A default that differs between two calls, such as the current time, cannot be stored in advance.
@@ -92,7 +92,7 @@ impl FieldInfo {
 }
 
 /// Corrects the order of a field's structure with the order of its type.
-fn refine(order: Order, field_type: &FieldType, declared: &DeclaredField, compare: Compare) -> Comparison {
+fn refine(order: Order, declared: &DeclaredField, compare: Compare) -> Comparison {
     let verified = match declared.form {
         _ if declared.has_custom_order => {
             return Comparison {
@@ -102,33 +102,8 @@ fn refine(order: Order, field_type: &FieldType, declared: &DeclaredField, compar
         }
         Some(form) => formats::matching_collation(&order.collation, form, compare),
         None if order.is_uncertain => None,
-        None => {
-            sorted_variants(&order.collation, field_type, compare).or_else(|| Some(order.collation.clone()))
-        }
+        None => Some(order.collation.clone()),
     };
     let decoded = verified.is_none().then_some(Decoded { compare, decides_equality: false });
     Comparison { collation: verified.unwrap_or(order.collation), decoded }
-}
-
-/// The collation of an enum without data whose order is not that of its declaration, as with explicit discriminants.
-fn sorted_variants(collation: &Collation, field_type: &FieldType, compare: Compare) -> Option<Collation> {
-    let declared = match (collation, field_type) {
-        (Collation::Enum(variants), _) => variants.clone(),
-        (Collation::Plain | Collation::Nullable, FieldType::Enum(names)) => {
-            names.iter().map(|name| Member { names: vec![(*name).to_owned()], content: Vec::new() }).collect()
-        }
-        _ => return None,
-    };
-    // An insertion sort, because `sort_by` may panic if the order is not total.
-    let mut sorted = declared.clone();
-    for next in 1..sorted.len() {
-        for at in (0..next).rev() {
-            if compare(TermRef::Atom(&sorted[at].names[0]), TermRef::Atom(&sorted[at + 1].names[0]))?.is_le()
-            {
-                break;
-            }
-            sorted.swap(at, at + 1);
-        }
-    }
-    (sorted != declared).then_some(Collation::Enum(sorted))
 }

@@ -165,7 +165,7 @@ impl Tracer {
         // In an `Option`, this variant would read back as `None`.
         self.found.is_irregular |= listed.contains(&"nil");
         let mut variants = Vec::new();
-        for names in part.members(listed) {
+        for names in part.variants(listed) {
             let variant = part.child(Step::Member(names[0]));
             let values = match variant.form() {
                 Some(Form::Tuple(len)) => self.elements(&variant, len),
@@ -175,7 +175,7 @@ impl Tracer {
             variants.push(member(names, values));
         }
         let are_atoms = variants.iter().all(|variant| variant.content.is_empty() && variant.names.len() == 1);
-        if are_atoms && listed.is_sorted() { Collation::Plain } else { Collation::Enum(variants) }
+        if are_atoms && variants.is_sorted() { Collation::Plain } else { Collation::Enum(variants) }
     }
 }
 

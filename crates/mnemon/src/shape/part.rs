@@ -57,6 +57,19 @@ impl Part {
         listed.chunk_by(|one, other| identity(*one).is_some_and(|id| Some(id) == identity(*other))).collect()
     }
 
+    /// The variants of an enum by their discriminants, which a derived `Ord` compares. They stay in the order of their
+    /// declaration if one rejects all samples.
+    pub(super) fn variants(&self, listed: Names) -> Vec<Names> {
+        let declared = self.members(listed);
+        let numbered = declared.iter().map(|names| match self.ask(Step::Discriminant(names[0])) {
+            Finding::Discriminant(number) => Some((number, *names)),
+            _ => None,
+        });
+        let Some(mut numbered) = numbered.collect::<Option<Vec<_>>>() else { return declared };
+        numbered.sort_by_key(|(number, _)| *number);
+        numbered.into_iter().map(|(_, names)| names).collect()
+    }
+
     pub(crate) fn is_option(&self) -> bool {
         self.form() == Some(Form::Option)
     }

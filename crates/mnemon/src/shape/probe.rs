@@ -11,14 +11,14 @@ use serde::de::{
     Visitor,
 };
 
-use super::sample::{Sample, SampleStrings};
+use super::sample::{Sample, SampleStrings, Variant};
 
 pub(super) type Names = &'static [&'static str];
 
 /// Follows a path through one type.
 pub(super) type Prober = fn(&[Step<'_>]) -> Finding;
 
-/// A step of a path. The last three kinds end it.
+/// A step of a path. The last four kinds end it.
 #[derive(Clone, Copy)]
 pub(super) enum Step<'s> {
     /// The content of an option or a newtype.
@@ -29,6 +29,8 @@ pub(super) enum Step<'s> {
     Element(usize),
     /// Finds the identity of a field or variant.
     Identify(&'s str),
+    /// Finds the discriminant of a variant.
+    Discriminant(&'static str),
     /// Offers a struct that has only these fields.
     OfferFields(&'s [&'s str]),
     /// Offers a text.
@@ -40,6 +42,7 @@ pub(super) enum Finding {
     Request(Request),
     /// A number that only the aliases of a member share.
     Identity(u64),
+    Discriminant(i128),
     Accepted,
     /// The offer was refused, or the path cannot be followed.
     #[default]
@@ -130,6 +133,14 @@ impl Probe<'_> {
                 is_derived,
             }));
         }
+        Stop
+    }
+
+    /// A `Discriminant` has no order, but prints its number.
+    fn report_discriminant(self, discriminant: &dyn fmt::Debug) -> Stop {
+        let number =
+            format!("{discriminant:?}").trim_matches(|c: char| c != '-' && !c.is_ascii_digit()).parse();
+        self.finding.set(number.map_or(Finding::Nothing, Finding::Discriminant));
         Stop
     }
 
@@ -259,10 +270,13 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         variants: Names,
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        if self.path.is_empty() {
-            self.report(Form::Enum(variants), visitor)
-        } else {
-            visitor.visit_enum(self)
+        match *self.path {
+            [] => self.report(Form::Enum(variants), visitor),
+            [Step::Discriminant(name)] => {
+                let value = visitor.visit_enum(Variant { name, sample: Sample::new(self.texts) })?;
+                Err(self.report_discriminant(&std::mem::discriminant(&value)))
+            }
+            _ => visitor.visit_enum(self),
         }
     }
 }

@@ -242,9 +242,10 @@ impl<'de> MapAccess<'de> for SampleSequence<'_> {
     }
 }
 
-struct Variant<'t> {
-    name: &'static str,
-    sample: Sample<'t>,
+/// A variant with samples as its values.
+pub(super) struct Variant<'t> {
+    pub(super) name: &'static str,
+    pub(super) sample: Sample<'t>,
 }
 
 impl<'de, 't> EnumAccess<'de> for Variant<'t> {

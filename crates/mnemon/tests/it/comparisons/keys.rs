@@ -108,3 +108,14 @@ async fn a_key_is_given_in_its_own_type_despite_serde_with() {
     assert!(ticks.get(&at(3_000)).await.unwrap().is_some() && ticks.read(&3).await.unwrap().is_some());
     assert!(node.table::<Tick>("ticks").unwrap().get(&at(3_000)).await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn nested_enums_order_by_their_explicit_discriminants() {
+    let node = crate::node().await;
+    let table = node.create_table::<(Coded, u8)>("codes").kind(Kind::OrderedSet).await.unwrap();
+    let known = [Numbered::B, Numbered::C, Numbered::A].map(Coded::Known);
+    let sorted = Vec::from_iter([Coded::Unknown].into_iter().chain(known).map(|key| (key, 0)));
+    assert!(sorted.is_sorted());
+    sorted.iter().for_each(|record| table.dirty_write(record).unwrap());
+    assert_eq!(table.range(..).await.unwrap(), sorted);
+}

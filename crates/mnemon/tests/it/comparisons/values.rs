@@ -21,6 +21,8 @@ ordered! {
     pub(super) struct Deadline(pub(super) SystemTime);
     pub(super) enum Level { Low, #[serde(alias = "Normal")] Medium, High }
     pub(super) enum Numbered { A = 3, B = 1, C = 2 }
+    #[repr(i8)]
+    pub(super) enum Coded { Known(Numbered) = 1, Unknown = -1 }
     pub(super) enum Payment { Unpaid, Card(String), Split(Decimal, i64), Bank { to: i64, after: Duration } }
     #[serde(tag = "type")]
     pub(super) enum Tagged { Open, Done { by: Payment }, Archived }
@@ -163,6 +165,10 @@ pub(super) fn ip(r: &mut Random) -> IpAddr {
 
 pub(super) fn level(r: &mut Random) -> Level {
     r.pick(&[Level::Low, Level::Medium, Level::High])
+}
+
+pub(super) fn numbered(r: &mut Random) -> Numbered {
+    r.pick(&[Numbered::A, Numbered::B, Numbered::C])
 }
 
 pub(super) fn invoice_id(r: &mut Random) -> InvoiceId {
