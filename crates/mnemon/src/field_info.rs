@@ -25,6 +25,10 @@ pub(crate) struct FieldInfo {
     pub(crate) has_hidden_parts: bool,
     /// See [`Order::is_irregular`].
     pub(crate) is_irregular: bool,
+    /// Whether the derive macro might declare a default, but was not consulted.
+    may_have_default: bool,
+    /// Likewise for the type behind a text.
+    may_have_format: bool,
 }
 
 /// The fields of `T` in the order of their declaration. `declared` may be empty.
@@ -52,14 +56,44 @@ impl FieldInfo {
             comparison.collation = Collation::Default(default.into_bytes(), Box::new(comparison.collation));
         }
         let typing = Typing { comparison, form: declared.and_then(|declared| declared.form) };
-        Self { names, field_type, typing, default, has_hidden_parts, is_irregular }
+        let may_have_default = declared.is_none() && !part.is_option();
+        let may_have_format = declared.is_none()
+            && typing.comparison.collation.is_plain_except_for_nil()
+            && part.is_formatted_text();
+        Self {
+            names,
+            field_type,
+            typing,
+            default,
+            has_hidden_parts,
+            is_irregular,
+            may_have_default,
+            may_have_format,
+        }
+    }
+
+    /// Whether a table's collation is more exact than the field's, because it stems from `#[derive(Record)]`. Only
+    /// `Node::define` sees those declarations, so other handles must neither ignore nor replace it.
+    pub(crate) fn defers_to(&self, stored: &Collation) -> bool {
+        match stored {
+            Collation::Default(_, inner) => self.may_have_default && self.is_served_by(inner),
+            Collation::Decimal | Collation::ZonedTime | Collation::Address => self.may_have_format,
+            _ => false,
+        }
+    }
+
+    /// Whether a table's collation can stand in for the field's.
+    pub(crate) fn is_served_by(&self, stored: &Collation) -> bool {
+        stored.covers(&self.typing.comparison.collation) || self.defers_to(stored)
     }
 
     /// The collation that the attribute at this position should have.
-    pub(crate) fn collation_at(&self, place: u16, kind: Kind) -> &Collation {
-        let collation = &self.typing.comparison.collation;
-        // The keys of a hash table need only the right equality.
-        if place == 0 && kind != Kind::OrderedSet && !collation.has_synonyms() {
+    pub(crate) fn collation_at<'c>(&'c self, schema: &'c Schema, place: u16) -> &'c Collation {
+        let (collation, stored) = (&self.typing.comparison.collation, schema.collation(place));
+        if self.defers_to(stored) {
+            stored
+        } else if place == 0 && schema.kind() != Kind::OrderedSet && !collation.has_synonyms() {
+            // The keys of a hash table need only the right equality.
             &Collation::Plain
         } else {
             collation
@@ -70,7 +104,7 @@ impl FieldInfo {
     pub(crate) fn comparison_in(&self, schema: &Schema, place: u16) -> Comparison {
         let (Comparison { collation, decoded }, stored) = (&self.typing.comparison, schema.collation(place));
         Comparison {
-            collation: if stored.covers(collation) { stored } else { collation }.clone(),
+            collation: if self.is_served_by(stored) { stored } else { collation }.clone(),
             decoded: *decoded,
         }
     }

@@ -131,7 +131,7 @@ impl Layout {
 
     /// Returns a schema of this layout with the collations that its fields need.
     pub(crate) fn collate(&self, schema: &Schema) -> Schema {
-        let needed = |place| self.field_at(place).map(|field| field.collation_at(place, schema.kind()));
+        let needed = |place| self.field_at(place).map(|field| field.collation_at(schema, place));
         schema.with_collations(|place| needed(place).unwrap_or(schema.collation(place)).clone())
     }
 

@@ -141,8 +141,8 @@ pub(crate) fn with_comparisons<'q, T>(
 
 /// The order of the keys of an `ordered_set` whose rows are stored in another order.
 pub(crate) fn stale_key_order<T>(table: &Table<T>) -> Option<Comparison> {
-    let (schema, key): (&Schema, _) = (&table.untyped().schema(), &table.key_field()?.typing.comparison);
+    let (schema, key): (&Schema, _) = (&table.untyped().schema(), table.key_field()?);
     let is_stale = schema.kind() == Kind::OrderedSet
-        && (key.decoded.is_some() || !schema.collation(0).covers(&key.collation));
-    is_stale.then(|| key.clone())
+        && (key.typing.comparison.decoded.is_some() || !key.is_served_by(schema.collation(0)));
+    is_stale.then(|| key.comparison_in(schema, 0))
 }

@@ -63,10 +63,8 @@ impl Tracer {
         self.enclosing.push(request.read_type);
         let collation = self.well_known(part, request).unwrap_or_else(|| self.by_structure(part, request));
         self.enclosing.pop();
-        if request.declared_type.ends_with("::__DeserializeWith") {
-            let is_unknown_text =
-                collation.is_plain_except_for_nil() && part.unwrapped().form() == Some(Form::Text);
-            self.found.is_uncertain |= is_unknown_text;
+        if request.has_format() {
+            self.found.is_uncertain |= collation.is_plain_except_for_nil() && part.is_formatted_text();
             self.found.is_irregular = true;
         }
         if !request.declared_type.starts_with("core::cmp::Reverse<") {

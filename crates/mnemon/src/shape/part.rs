@@ -74,6 +74,12 @@ impl Part {
         self.form() == Some(Form::Option)
     }
 
+    /// Whether `#[serde(with)]` stores this part as text, which hides its type.
+    pub(crate) fn is_formatted_text(&self) -> bool {
+        self.request().is_some_and(|request| request.has_format())
+            && self.unwrapped().form() == Some(Form::Text)
+    }
+
     pub(crate) fn field_type(&self) -> FieldType {
         match self.unwrapped().form() {
             Some(Form::Bool) => FieldType::Bool,

@@ -61,6 +61,14 @@ pub(super) struct Request {
     pub(super) is_derived: bool,
 }
 
+impl Request {
+    /// Whether the part has `#[serde(with)]`.
+    pub(super) fn has_format(&self) -> bool {
+        // The name ends with the wrapper's lifetime and parameters.
+        self.declared_type.contains("::__DeserializeWith")
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Form {
     Any,

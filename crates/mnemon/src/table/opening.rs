@@ -54,6 +54,8 @@ where
         return Err(Error::BadSchema(cause));
     }
     let mut schema = Schema::clone(&table.schema());
+    let definition =
+        &with_declared_collations(definition, &Layout::new::<T>(definition, fields.clone())?, &schema);
     let mut differences =
         Vec::from_iter(options.explicit.iter().filter_map(|of| of.compare(definition, &schema)));
     options.on_difference.check(&schema, &differences)?;
@@ -109,6 +111,17 @@ where
         );
     }
     Ok(Table { differences: differences.into(), ..opened })
+}
+
+/// Gives a definition the collations of the table to which its fields [defer](FieldInfo::defers_to).
+fn with_declared_collations(definition: &Schema, layout: &Layout, table: &Schema) -> Schema {
+    definition.with_collations(|place| {
+        let stored =
+            table.place_of(definition.attributes()[usize::from(place)].name()).map(|at| table.collation(at));
+        let declared =
+            stored.filter(|stored| layout.field_at(place).is_some_and(|field| field.defers_to(stored)));
+        declared.unwrap_or(definition.collation(place)).clone()
+    })
 }
 
 fn undeclared_unique_indexes(definition: &Schema, table: &Schema) -> Vec<IndexSpec> {

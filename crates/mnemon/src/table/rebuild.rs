@@ -61,8 +61,7 @@ fn stale_collations(
     schema: &Schema,
     matters: impl Fn(u16, &Collation) -> bool,
 ) -> Vec<(String, Collation)> {
-    let wanted =
-        layout.placed_fields().map(|(place, field)| (place, field.collation_at(place, schema.kind())));
+    let wanted = layout.placed_fields().map(|(place, field)| (place, field.collation_at(schema, place)));
     let stale =
         wanted.filter(|(place, wanted)| !schema.collation(*place).covers(wanted) && matters(*place, wanted));
     stale
@@ -73,9 +72,10 @@ fn stale_collations(
 /// The unique indexes that take two forms of one value for different values, with the positions of their attributes.
 fn stale_unique_indexes(layout: &Layout, schema: &Schema) -> Vec<(String, Vec<u16>)> {
     let is_stale = |place: u16| {
-        let wanted = layout.field_at(place).map(|field| &field.typing.comparison.collation);
-        wanted.is_some_and(|wanted| {
-            wanted.has_synonyms() && schema.is_sorted_by(place) && !schema.collation(place).covers(wanted)
+        layout.field_at(place).is_some_and(|field| {
+            field.typing.comparison.collation.has_synonyms()
+                && schema.is_sorted_by(place)
+                && !field.is_served_by(schema.collation(place))
         })
     };
     if !layout.placed_fields().any(|(place, _)| is_stale(place)) {

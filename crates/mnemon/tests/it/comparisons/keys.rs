@@ -119,3 +119,28 @@ async fn nested_enums_order_by_their_explicit_discriminants() {
     sorted.iter().for_each(|record| table.dirty_write(record).unwrap());
     assert_eq!(table.range(..).await.unwrap(), sorted);
 }
+
+#[tokio::test]
+async fn handles_that_are_not_from_define_use_and_keep_the_declared_order() {
+    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
+    struct Item {
+        #[serde(with = "as_text")]
+        id: i64,
+        #[serde(default, skip_serializing_if = "is_zero")]
+        stock: i64,
+    }
+    let (node, items) = (crate::node().await, [Item { id: 9, stock: 0 }, Item { id: 10, stock: 1 }]);
+    let define = || node.define::<Item>("items").kind(Kind::OrderedSet);
+    define().await.unwrap();
+    let table = node.table::<Item>("items").unwrap();
+    items.iter().for_each(|item| table.dirty_write(item).unwrap());
+    assert_eq!(table.range(..).await.unwrap(), items);
+    assert_eq!(table.select(&table.query(r#"{"stock": 0}"#).unwrap()).await.unwrap(), items[..1]);
+
+    let reopened = node.open_or_create::<Item>("items").index("stock").await.unwrap();
+    assert_eq!(reopened.differences(), []);
+    reopened.rebuild().await.unwrap();
+    let transformed = node.transform_table("items", |item: Item| item).await.unwrap();
+    assert_eq!(transformed.range(..).await.unwrap(), items);
+    assert_eq!(define().await.unwrap().differences(), []);
+}
