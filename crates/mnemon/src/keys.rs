@@ -1,5 +1,7 @@
 //! Converts between the keys that a program gives and those that a table stores.
 
+use std::any::type_name;
+
 use mnemon_store::Row;
 use mnemon_table::join::StoredForm;
 use mnemon_table::schema::FieldType;
@@ -25,10 +27,16 @@ impl Keys {
         Self { field_type, form: field.and_then(|field| field.typing.form) }
     }
 
+    /// The conversion for keys that are given as a `K`.
+    #[inline]
+    pub(crate) fn form_of<K: ?Sized>(&self) -> Option<StoredForm> {
+        self.form.filter(|_| !is_stored_form::<K>())
+    }
+
     /// The stored term of a key.
     #[inline]
     pub(crate) fn term<K: Serialize + ?Sized>(&self, key: &K) -> Result<Term, Error> {
-        Ok(stored(to_term(key)?, self.form))
+        Ok(stored(to_term(key)?, self.form_of::<K>()))
     }
 
     /// Encodes a key for one version of a table. A rebuilt version may encode it differently.
@@ -75,9 +83,16 @@ impl Keys {
 
     /// Decodes a stored key, as the key's type or as the type of its stored form.
     pub(crate) fn decode<K: DeserializeOwned>(&self, key: &Term) -> Result<K, Error> {
-        let loaded = self.form.and_then(|form| decode_term((form.load)(key.view())?.view()).ok());
+        let loaded = self.form_of::<K>().and_then(|form| decode_term((form.load)(key.view())?.view()).ok());
         Ok(loaded.map_or_else(|| decode_term(key.view()), Ok)?)
     }
+}
+
+/// Whether values of `V` are never converted. A [`Term`] comes from a stored record, and its field may accept it as a
+/// value of its own type too, as when a text gets a prefix.
+pub(crate) fn is_stored_form<V: ?Sized>() -> bool {
+    // A `TypeId` would need `V: 'static`.
+    type_name::<V>().trim_start_matches('&') == type_name::<Term>()
 }
 
 /// Converts a value to a field's form. A value of another type is taken to be in that form already.

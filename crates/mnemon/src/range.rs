@@ -5,7 +5,7 @@ use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, Rang
 use mnemon_table::TableError;
 use serde::Serialize;
 
-use crate::codec;
+use crate::{codec, keys};
 
 /// A key range of an `ordered_set`: a Rust range with an optional limit and direction.
 ///
@@ -21,6 +21,8 @@ use crate::codec;
 #[must_use = "a key range does nothing until it is passed to `range`"]
 pub struct KeyRange {
     bounds: Result<mnemon_table::KeyRange, TableError>,
+    /// See [`keys::is_stored_form`].
+    pub(crate) is_stored_form: bool,
 }
 
 impl KeyRange {
@@ -54,7 +56,7 @@ impl KeyRange {
         let bounds = || {
             Ok(mnemon_table::KeyRange { from: encoded(from)?, to: encoded(to)?, limit: None, reverse: false })
         };
-        Self { bounds: bounds() }
+        Self { bounds: bounds(), is_stored_form: keys::is_stored_form::<K>() }
     }
 }
 

@@ -6,12 +6,14 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
+use mnemon_table::join::StoredForm;
 use mnemon_table::query::{Comparison, Condition, Pattern, Query, Sort, SortKey, Test};
 use mnemon_table::schema::{Kind, Schema};
 use mnemon_table::{KeyRange, Object, TableError as Error};
 use mnemon_term::Term;
+use serde::Serialize;
 
-use crate::{Table, Transaction, keys};
+use crate::{Table, Transaction, codec, keys};
 
 pub(crate) enum Search<'s> {
     Range(KeyRange),
@@ -21,8 +23,18 @@ pub(crate) enum Search<'s> {
 }
 
 impl<'s> Search<'s> {
-    pub(crate) fn range<T>(table: &Table<T>, mut range: KeyRange) -> Result<Self, Error> {
-        if let Some(form) = table.keys().form {
+    pub(crate) fn range<T>(table: &Table<T>, range: crate::KeyRange) -> Result<Self, Error> {
+        let form = table.keys().form.filter(|_| !range.is_stored_form);
+        Self::range_in_form(table, range.bounds()?, form)
+    }
+
+    /// A range whose bounds are first converted to `form`.
+    pub(crate) fn range_in_form<T>(
+        table: &Table<T>,
+        mut range: KeyRange,
+        form: Option<StoredForm>,
+    ) -> Result<Self, Error> {
+        if let Some(form) = form {
             let convert = |bound: Bound<Term>, outward| match bound.as_ref().map(|key| form.round(key.view()))
             {
                 Bound::Included(Some((key, Ordering::Equal))) => Bound::Included(key),
@@ -62,15 +74,19 @@ impl<'s> Search<'s> {
         Ok(Self::Select(Cow::Owned(query.limit(range.limit).sorted_by(&schema, sort)?)))
     }
 
-    pub(crate) fn index<T>(table: &Table<T>, attribute: &'s str, value: Term) -> Result<Self, Error> {
-        let schema = table.untyped().schema();
+    pub(crate) fn index<T, V: Serialize + ?Sized>(
+        table: &Table<T>,
+        attribute: &'s str,
+        value: &V,
+    ) -> Result<Self, Error> {
+        let (schema, value) = (table.untyped().schema(), codec::term(value)?);
         let (layout, place) = (table.layout_if_collated(&schema), schema.place_of(attribute));
         let indexed = layout.as_ref().zip(place.filter(|place| schema.indexes().contains(place)));
         let Some((field, place)) = indexed.and_then(|(layout, place)| Some((layout.field_at(place)?, place)))
         else {
             return Ok(Self::Index(attribute, value));
         };
-        let value = keys::stored(value, field.typing.form);
+        let value = keys::stored(value, field.typing.form.filter(|_| !keys::is_stored_form::<V>()));
         if field.comparison_in(&schema, place).is_order_of(schema.collation(place)) {
             return Ok(Self::Index(attribute, value));
         }

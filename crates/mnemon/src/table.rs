@@ -63,7 +63,8 @@ use crate::spans;
 ///
 /// **Keys** can be any value that serializes to the same term as the first field: `&7` for a `u32` key,
 /// `"ada"` for a `String` key, or a reference to a tuple for a compound key. A key of a different type fails
-/// with [`Error::BadKey`], except as a range bound or as the starting point of a key traversal.
+/// with [`Error::BadKey`], except as a range bound or as the starting point of a key traversal. A handle from
+/// `define` applies the key's `#[serde(with)]`, except to a [`Term`], which is the key as it is stored.
 ///
 /// **Cost.** A single-key read takes one short lock and decodes the value from the row's bytes. Unless stated
 /// otherwise, each method is O(1), or O(log n) in an `ordered_set`.

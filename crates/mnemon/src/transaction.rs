@@ -260,7 +260,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.search(table, Search::range(table, keys.into_key_range().bounds()?)?).await
+        self.search(table, Search::range(table, keys.into_key_range())?).await
     }
 
     /// The records whose indexed attribute equals a value.
@@ -278,7 +278,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         V: Serialize + ?Sized,
     {
-        self.search(table, Search::index(table, attribute, codec::term(value)?)?).await
+        self.search(table, Search::index(table, attribute, value)?).await
     }
 
     /// The records that match a pattern.

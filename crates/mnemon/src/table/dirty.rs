@@ -11,7 +11,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Table, delete_op, removed};
-use crate::codec;
 use crate::range::IntoKeyRange;
 use crate::search::Search;
 use crate::skipping::Skipping;
@@ -135,7 +134,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `range`.
     pub fn dirty_range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::range(self, keys.into_key_range().bounds()?)?)
+        self.dirty_search(Search::range(self, keys.into_key_range())?)
     }
 
     /// See [`index_read`](Self::index_read).
@@ -148,7 +147,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::index(self, attribute, codec::term(value)?)?)
+        self.dirty_search(Search::index(self, attribute, value)?)
     }
 
     /// See [`match_object`](Self::match_object).

@@ -13,7 +13,7 @@ use super::Table;
 use crate::range::IntoKeyRange;
 use crate::search::{Search, stale_key_order};
 use crate::skipping::Skipping;
-use crate::{budget, codec, streams};
+use crate::{budget, streams};
 
 /// All records of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
-        self.search("range", Search::range(self, keys.into_key_range().bounds()?)?).await
+        self.search("range", Search::range(self, keys.into_key_range())?).await
     }
 
     /// Returns the records whose indexed attribute equals `value`. As with keys, 1 equals 1.0 only in an
@@ -69,7 +69,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
-        self.search("index_read", Search::index(self, attribute, codec::term(value)?)?).await
+        self.search("index_read", Search::index(self, attribute, value)?).await
     }
 
     /// Returns the records that match a pattern. Uses the key or an index if the pattern binds one; otherwise

@@ -79,17 +79,18 @@ impl<T> Table<T> {
         start: Option<Term>,
         within: Option<&Transaction>,
     ) -> Result<Option<K>, Error> {
+        let form = self.keys().form_of::<K>();
         // A range also allows for a start that the key's `#[serde(with)]` rounds.
-        let may_round = self.keys().form.is_some() && self.table.kind() == crate::Kind::OrderedSet;
+        let may_round = form.is_some() && self.table.kind() == crate::Kind::OrderedSet;
         let key = if may_round || stale_key_order(self).is_some() {
             let (start, reverse) =
                 (start.map_or(Bound::Unbounded, Bound::Excluded), direction == Direction::Backward);
             let (from, to) = if reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
-            let search = Search::range(self, KeyRange { from, to, limit: Some(1), reverse })?;
+            let search = Search::range_in_form(self, KeyRange { from, to, limit: Some(1), reverse }, form)?;
             let found = Box::pin(search.run(&self.table, within)).await?;
             found.first().and_then(|object| object.record().key()).map(TermRef::to_term).transpose()?
         } else {
-            let start = start.map(|key| keys::stored(key, self.keys().form));
+            let start = start.map(|key| keys::stored(key, form));
             step_in_stored_order(&self.table, direction, start.as_ref(), within).await?
         };
         key.map(|key| self.keys().decode(&key)).transpose()

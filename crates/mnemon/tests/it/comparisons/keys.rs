@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds as _};
 
 use chrono::{DateTime, FixedOffset, Utc};
-use mnemon::{KeyRange, Kind, Node, Record};
+use mnemon::{KeyRange, Kind, Node, Record, Term};
 use mnemon_sim::{Random, Seed};
 use rust_decimal::Decimal;
 use serde::de::DeserializeOwned;
@@ -143,4 +143,30 @@ async fn handles_that_are_not_from_define_use_and_keep_the_declared_order() {
     let transformed = node.transform_table("items", |item: Item| item).await.unwrap();
     assert_eq!(transformed.range(..).await.unwrap(), items);
     assert_eq!(define().await.unwrap().differences(), []);
+}
+
+#[tokio::test]
+async fn a_stored_key_is_not_converted_a_second_time() {
+    fn to_cents<S: serde::Serializer>(euros: &u32, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u32(euros.saturating_mul(100))
+    }
+    fn from_cents<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+        u32::deserialize(from).map(|cents| cents / 100)
+    }
+    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
+    struct Note {
+        #[serde(serialize_with = "to_cents", deserialize_with = "from_cents")]
+        euros: u32,
+    }
+    let node = crate::node().await;
+    let table = node.define::<Note>("notes").kind(Kind::OrderedSet).await.unwrap();
+    for euros in [5, 500] {
+        table.write(&Note { euros }).await.unwrap();
+    }
+    // `Table::unreadable` returns keys in this form.
+    let five = Term::from(500);
+    assert_eq!(table.range(..=&five).await.unwrap(), [Note { euros: 5 }]);
+    assert_eq!(table.next(&five).await.unwrap(), Some(50_000.into()));
+    assert!(table.delete(&five).await.unwrap());
+    assert_eq!(table.get(&500).await.unwrap(), Some(Note { euros: 500 }));
 }
