@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 
 use mnemon_table::join::StoredForm;
-use mnemon_table::query::{Comparison, Condition, Pattern, Query, Sort, SortKey, Test};
+use mnemon_table::query::{Comparison, Condition, Pattern, Query, Slot, Sort, SortKey, Test};
 use mnemon_table::schema::{Kind, Schema};
 use mnemon_table::{KeyRange, Object, TableError as Error};
 use mnemon_term::Term;
@@ -19,6 +19,8 @@ pub(crate) enum Search<'s> {
     Range(KeyRange),
     Index(&'s str, Term),
     Match(&'s Pattern),
+    /// The results of a query that also match a pattern.
+    SelectAndMatch(Cow<'s, Query>, Pattern),
     Select(Cow<'s, Query>),
 }
 
@@ -93,6 +95,29 @@ impl<'s> Search<'s> {
         Self::select(table, Cow::Owned(Query::new(Condition::named(place, Test::Eq(value), attribute))?))
     }
 
+    /// A pattern compares stored terms, so a query tests the values that can be stored in several ways.
+    pub(crate) fn pattern<T>(table: &Table<T>, pattern: &'s Pattern) -> Result<Self, Error> {
+        let (schema, mut slots) = (table.untyped().schema(), pattern.slots().to_vec());
+        let fits = (schema.required_arity()..=schema.arity()).contains(&slots.len());
+        let Some(layout) = table.layout_if_collated(&schema).filter(|_| fits) else {
+            return Ok(Self::Match(pattern));
+        };
+        for (place, slot) in (0..).zip(&mut slots).filter(|(_, slot)| matches!(slot, Slot::Is(_))) {
+            let comparison = layout.field_at(place).map(|field| field.comparison_in(&schema, place));
+            if comparison.is_some_and(|of| {
+                of.collation.has_synonyms() || of.decoded.is_some_and(|of| of.decides_equality)
+            }) {
+                *slot = Slot::Any;
+            }
+        }
+        if slots == pattern.slots() {
+            return Ok(Self::Match(pattern));
+        }
+        slots.resize(schema.arity(), Slot::Any);
+        let query = with_comparisons(table, Cow::Owned(Query::new(pattern.to_condition())?))?;
+        Ok(Self::SelectAndMatch(query, Pattern::new(slots)?))
+    }
+
     pub(crate) fn select<T>(table: &Table<T>, query: Cow<'s, Query>) -> Result<Self, Error> {
         with_comparisons(table, query).map(Self::Select)
     }
@@ -101,7 +126,7 @@ impl<'s> Search<'s> {
         match self {
             Self::Range(range) => range.limit,
             Self::Select(query) => query.max_records(),
-            Self::Index(..) | Self::Match(_) => None,
+            Self::Index(..) | Self::Match(_) | Self::SelectAndMatch(..) => None,
         }
     }
 
@@ -119,25 +144,36 @@ impl<'s> Search<'s> {
         table: &mnemon_table::Table,
         within: Option<&Transaction>,
     ) -> Result<Vec<Object>, Error> {
-        match (self, within.map(Transaction::untyped)) {
+        let found = match (self, within.map(Transaction::untyped)) {
             (Self::Range(range), None) => table.range(range).await,
             (Self::Index(attribute, value), None) => table.index_read(attribute, value).await,
             (Self::Match(pattern), None) => table.match_object(pattern).await,
-            (Self::Select(query), None) => table.select(query).await,
+            (Self::Select(query) | Self::SelectAndMatch(query, _), None) => table.select(query).await,
             (Self::Range(range), Some(within)) => within.range(table, range).await,
             (Self::Index(attribute, value), Some(within)) => within.index_read(table, attribute, value).await,
             (Self::Match(pattern), Some(within)) => within.match_object(table, pattern).await,
-            (Self::Select(query), Some(within)) => within.select(table, query).await,
-        }
+            (Self::Select(query) | Self::SelectAndMatch(query, _), Some(within)) => {
+                within.select(table, query).await
+            }
+        };
+        found.map(|found| self.matching(found))
     }
 
     pub(crate) fn run_dirty(&self, table: &mnemon_table::Table) -> Result<Vec<Object>, Error> {
-        match self {
+        let found = match self {
             Self::Range(range) => table.dirty_range(range),
             Self::Index(attribute, value) => table.dirty_index_read(attribute, value),
             Self::Match(pattern) => table.dirty_match_object(pattern),
-            Self::Select(query) => table.dirty_select(query),
+            Self::Select(query) | Self::SelectAndMatch(query, _) => table.dirty_select(query),
+        };
+        found.map(|found| self.matching(found))
+    }
+
+    fn matching(&self, mut found: Vec<Object>) -> Vec<Object> {
+        if let Self::SelectAndMatch(_, pattern) = self {
+            found.retain(|object| pattern.matches(object.record()));
         }
+        found
     }
 }
 

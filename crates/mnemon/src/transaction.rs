@@ -290,7 +290,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.search(table, Search::Match(pattern)).await
+        self.search(table, Search::pattern(table, pattern)?).await
     }
 
     /// Like [`Table::select`]. Prefer [`find`](Self::find).

@@ -156,7 +156,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as `match_object`.
     #[doc(hidden)]
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::Match(pattern))
+        self.dirty_search(Search::pattern(self, pattern)?)
     }
 
     /// See [`select`](Self::select).

@@ -93,7 +93,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// ```
     #[doc(hidden)]
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
-        self.search("match_object", Search::Match(pattern)).await
+        self.search("match_object", Search::pattern(self, pattern)?).await
     }
 
     /// Runs a [`query`](Self::query) in the match language. Prefer [`find`](Self::find), unless the attributes are known

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon::query::Access;
+use mnemon::query::{Access, Pattern, Slot};
 use mnemon::testing::TestCluster;
 use mnemon::{Durability, Error, Kind, Node, OnDifference, Record, Setting, TableBuilder, Term};
 use rust_decimal::Decimal;
@@ -205,4 +205,20 @@ async fn a_search_below_level_18_is_not_limited_by_the_records_that_it_does_not_
     let found = table.range(Decimal::from(9)..Decimal::from(11)).await.unwrap();
     assert_eq!(Vec::from_iter(found.into_iter().map(|(key, _)| key)), [9, 10].map(Decimal::from));
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_pattern_matches_equal_decimals_before_and_after_a_rebuild() {
+    let node = crate::node().await;
+    let prices =
+        || node.open_or_create::<(u8, Decimal, u8)>("prices").attributes("id, price, shop").index("price");
+    create_as_released(&node, prices()).await;
+    let (table, price) = (prices().await.unwrap(), Decimal::new(150, 2));
+    for record in [(1, price, 1), (2, price, 1), (3, Decimal::TWO, 3)] {
+        table.write(&record).await.unwrap();
+    }
+    let pattern = Pattern::new(vec![Slot::Var(1), Slot::Is("1.5".into()), Slot::Var(1)]).unwrap();
+    assert_eq!(table.match_object(&pattern).await.unwrap(), [(1, price, 1)]);
+    table.rebuild().await.unwrap();
+    assert_eq!(table.dirty_match_object(&pattern).unwrap(), [(1, price, 1)]);
 }
