@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt as _;
-use mnemon::query::Access;
+use mnemon::query::{Access, Pattern, Slot};
 use mnemon::testing::TestCluster;
 use mnemon::{Error, Filter, Find, Node, Placement, Setting, Table, TableBuilder};
 use mnemon_sim::{Random, Seed};
@@ -47,12 +47,14 @@ struct Model {
 impl Model {
     async fn fill(table: Table<Row>, seed: &Seed) -> Self {
         let (mut rows, mut random) = (BTreeMap::new(), seed.random(0));
-        for _ in 0..16 {
-            let row = row(random.below(14) as u32, &mut random);
+        for _ in 0..18 {
+            let row = row(random.below(16) as u32, &mut random);
             table.write(&row).await.unwrap();
             assert_eq!(table.get(&row.id).await.unwrap(), Some(through_json(&row)));
             rows.insert(row.id, through_json(&row));
         }
+        let (first, last) = (rows.pop_first().unwrap().1, rows.pop_last().unwrap().0);
+        assert!(table.delete_object(&first).await.unwrap() && table.remove(&last).await.unwrap());
         Self { table, rows, random }
     }
 
@@ -62,7 +64,11 @@ impl Model {
             self.check_conditions(column, &operands).await;
             self.check_order(column, &operands[1]).await;
             self.check_joins(column).await;
+            self.check_other_searches(column).await;
         }
+        self.expect(Row::OPTIONAL_INT.is_none(), &|row| row.OPTIONAL_INT.is_none()).await;
+        self.expect(Row::OPTIONAL_ENUM.is_none(), &|row| row.OPTIONAL_ENUM.is_none()).await;
+        self.expect(!Row::MILLISECONDS.is_none(), &|row| row.MILLISECONDS.is_some()).await;
         let join = self
             .table
             .join(&self.table, Row::UTC, Row::SECONDS)
@@ -95,6 +101,34 @@ impl Model {
         self.expect((column.is_in)(operands), &|row| holds(0, 0, row) || holds(0, 1, row)).await;
         self.expect(first[5].clone().and(!second[4].clone()), &|row| holds(5, 0, row) && !holds(4, 1, row))
             .await;
+    }
+
+    /// Searches for the value of one record in each other way.
+    async fn check_other_searches(&mut self, column: &Column) {
+        let (table, schema) = (&self.table, self.table.schema());
+        let operand = &self.rows[&self.random.pick(&ids(self.rows.values()))];
+        let equal = ids(self.rows.values().filter(|row| (column.compare)(row, operand).is_eq()));
+        let check = |search: &str, found: Result<Vec<Row>, Error>| {
+            let mut found = ids(&found.unwrap());
+            found.sort_unstable();
+            assert_eq!(found, equal, "{search} of {}: {}", column.name, (column.show)(operand));
+        };
+        let [filter, ..] = (column.filters)(operand);
+        let query = filter.to_query(table).unwrap();
+        assert_eq!(table.find().filter(filter).count().await.unwrap(), equal.len() as u64, "{}", column.name);
+        check("select", table.select(&query).await);
+        if schema.partitions().is_none() {
+            check("dirty_select", table.dirty_select(&query));
+        }
+        let place = schema.place_of(column.name).unwrap();
+        if schema.indexes().contains(&place) {
+            let stored = table.untyped().read(&i64::from(operand.id).into()).await.unwrap().unwrap();
+            let value = stored.record().get(place.into()).unwrap().to_term().unwrap();
+            check("index_read", table.index_read(column.name, &value).await);
+            let mut slots = vec![Slot::Any; schema.arity()];
+            slots[usize::from(place)] = Slot::Is(value);
+            check("match_object", table.match_object(&Pattern::new(slots).unwrap()).await);
+        }
     }
 
     fn sorted(&self, column: &Column) -> Vec<&Row> {
@@ -195,6 +229,10 @@ async fn searches_of_a_partitioned_table_agree_with_rust_at_each_format_level() 
                 assert!(matches!((level, &refused), (17, Err(Error::NeedsUpgrade { .. }))), "{refused:?}")
             }
         }
+        check_transaction(&cluster[0], model).await;
+        let decimal = COLUMNS.iter().find(|column| column.name == "DECIMAL").unwrap();
+        let unique = partitioned(cluster[0].define(decimal.name).unique(decimal.name));
+        check_unique_index(&unique.await.unwrap(), decimal, &random_rows(&mut seed.random(3))).await;
         cluster.shutdown().await;
     }
 }
@@ -203,7 +241,10 @@ async fn searches_of_a_partitioned_table_agree_with_rust_at_each_format_level() 
 async fn a_transaction_sorts_its_own_writes_among_the_stored_records() {
     let (seed, node) =
         (Seed::of("a_transaction_sorts_its_own_writes_among_the_stored_records"), crate::node().await);
-    let mut model = Model::fill(indexed(&node).await.unwrap(), &seed).await;
+    check_transaction(&node, Model::fill(indexed(&node).await.unwrap(), &seed).await).await;
+}
+
+async fn check_transaction(node: &Node, mut model: Model) {
     let written = [3, 7, 99].map(|id| through_json(&row(id, &mut model.random)));
     model.rows.extend(written.iter().map(|row| (row.id, row.clone())));
     let check = async |transaction: mnemon::Transaction| {
@@ -224,19 +265,26 @@ async fn a_transaction_sorts_its_own_writes_among_the_stored_records() {
 async fn a_unique_index_refuses_exactly_the_equal_values() {
     let (seed, node) = (Seed::of("a_unique_index_refuses_exactly_the_equal_values"), crate::node().await);
     let mut random = seed.random(0);
-    let rows = Vec::from_iter((0..16).map(|id| through_json(&row(id, &mut random))));
+    let rows = random_rows(&mut random);
     // An index compares the stored form of these.
     for column in COLUMNS.iter().filter(|column| !["CASELESS", "TAGGED", "ADJACENT"].contains(&column.name)) {
         let define = || node.define::<Row>(column.name).unique(column.name);
         if random.chance(50) {
             create_as_released(&node, define()).await;
         }
-        let table = define().await.unwrap();
-        for (at, row) in rows.iter().enumerate() {
-            let is_taken = !column.is_none(row)
-                && rows[..at].iter().any(|earlier| (column.compare)(earlier, row).is_eq());
-            let duplicate = Error::Duplicate { table: column.name.into(), index: column.name.into() };
-            assert_eq!(table.write(row).await.err(), is_taken.then_some(duplicate), "{}", (column.show)(row));
-        }
+        check_unique_index(&define().await.unwrap(), column, &rows).await;
+    }
+}
+
+fn random_rows(random: &mut Random) -> Vec<Row> {
+    (0..16).map(|id| through_json(&row(id, random))).collect()
+}
+
+async fn check_unique_index(table: &Table<Row>, column: &Column, rows: &[Row]) {
+    for (at, row) in rows.iter().enumerate() {
+        let is_taken =
+            !column.is_none(row) && rows[..at].iter().any(|earlier| (column.compare)(earlier, row).is_eq());
+        let duplicate = Error::Duplicate { table: column.name.into(), index: column.name.into() };
+        assert_eq!(table.write(row).await.err(), is_taken.then_some(duplicate), "{}", (column.show)(row));
     }
 }

@@ -87,7 +87,10 @@ async fn check<K>(
 
 #[tokio::test]
 async fn local_keys_agree_with_a_btree_map() {
-    check_all(&crate::node().await, &Seed::of("local_keys_agree_with_a_btree_map"), false).await;
+    let (node, seed) = (crate::node().await, Seed::of("local_keys_agree_with_a_btree_map"));
+    check_all(&node, &seed, false).await;
+    check(&node, "struct", false, seed.random(3), invoice_id).await;
+    check(&node, "time", false, seed.random(4), system_time).await;
 }
 
 #[tokio::test]
