@@ -109,6 +109,15 @@ impl FieldInfo {
         }
     }
 
+    /// The comparison for finding the values that equal this one.
+    pub(crate) fn equality_in(&self, schema: &Schema, place: u16, value: TermRef<'_>) -> Comparison {
+        let mut comparison = self.comparison_in(schema, place);
+        if let Some(decoded) = &mut comparison.decoded {
+            decoded.decides_equality |= self.hides_synonyms_of(value);
+        }
+        comparison
+    }
+
     /// Whether only decoding can find the values that equal this one, because a hidden part may be a decimal or a time.
     pub(crate) fn hides_synonyms_of(&self, value: TermRef<'_>) -> bool {
         let is_read_by =

@@ -89,10 +89,15 @@ impl<'s> Search<'s> {
             return Ok(Self::Index(attribute, value));
         };
         let value = keys::stored(value, field.typing.form.filter(|_| !keys::is_stored_form::<V>()));
-        if field.comparison_in(&schema, place).is_order_of(schema.collation(place)) {
+        let equality = field.equality_in(&schema, place, value.view());
+        if equality.is_order_of(schema.collation(place)) {
             return Ok(Self::Index(attribute, value));
         }
-        Self::select(table, Cow::Owned(Query::new(Condition::named(place, Test::Eq(value), attribute))?))
+        let query = Query::new(Condition::named(place, Test::Eq(value), attribute))?;
+        Self::select(
+            table,
+            Cow::Owned(query.compared_by(&schema, |of| (of == place).then(|| equality.clone()))?),
+        )
     }
 
     /// A pattern compares stored terms, so a query tests the values that can be stored in several ways.
@@ -102,11 +107,14 @@ impl<'s> Search<'s> {
         let Some(layout) = table.layout_if_collated(&schema).filter(|_| fits) else {
             return Ok(Self::Match(pattern));
         };
-        for (place, slot) in (0..).zip(&mut slots).filter(|(_, slot)| matches!(slot, Slot::Is(_))) {
-            let comparison = layout.field_at(place).map(|field| field.comparison_in(&schema, place));
-            if comparison.is_some_and(|of| {
-                of.collation.has_synonyms() || of.decoded.is_some_and(|of| of.decides_equality)
-            }) {
+        let equality = |place: u16| match pattern.slots().get(usize::from(place))? {
+            Slot::Is(value) => Some(layout.field_at(place)?.equality_in(&schema, place, value.view())),
+            _ => None,
+        };
+        let has_synonyms =
+            |of: Comparison| of.collation.has_synonyms() || of.decoded.is_some_and(|of| of.decides_equality);
+        for (place, slot) in (0..).zip(&mut slots) {
+            if equality(place).is_some_and(has_synonyms) {
                 *slot = Slot::Any;
             }
         }
@@ -114,8 +122,8 @@ impl<'s> Search<'s> {
             return Ok(Self::Match(pattern));
         }
         slots.resize(schema.arity(), Slot::Any);
-        let query = with_comparisons(table, Cow::Owned(Query::new(pattern.to_condition())?))?;
-        Ok(Self::SelectAndMatch(query, Pattern::new(slots)?))
+        let query = Query::new(pattern.to_condition())?.compared_by(&schema, equality)?;
+        Ok(Self::SelectAndMatch(Cow::Owned(query), Pattern::new(slots)?))
     }
 
     pub(crate) fn select<T>(table: &Table<T>, query: Cow<'s, Query>) -> Result<Self, Error> {
