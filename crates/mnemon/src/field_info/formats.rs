@@ -2,6 +2,7 @@
 //!
 //! Sample values are stored through the field's own function. A collation is used only if it orders them as the type does.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use mnemon_table::join::StoredForm;
@@ -25,10 +26,14 @@ pub(super) fn matching_collation(
     form: StoredForm,
     compare: Compare,
 ) -> Option<Collation> {
-    let mut stored = Vec::from_iter(samples().iter().filter_map(|sample| (form.store)(sample.view())));
+    // The field's functions may panic on a value that the program never gives them, for example by overflowing.
+    let store = |sample: &Term| {
+        let convert = || (form.store)(sample.view()).filter(|of| compare(of.view(), of.view()).is_some());
+        catch_unwind(AssertUnwindSafe(convert)).ok().flatten()
+    };
+    let mut stored = Vec::from_iter(samples().iter().filter_map(store));
     stored.sort();
     stored.dedup();
-    stored.retain(|value| compare(value.view(), value.view()).is_some());
     let agrees = |collation: &Collation| {
         let mut sorted =
             Vec::from_iter(stored.iter().map(|value| (collation.sort_bytes(value.view()), value)));

@@ -34,7 +34,9 @@ impl Part {
     }
 
     fn ask(&self, step: Step<'_>) -> Finding {
-        (self.prober)(&[self.path.as_slice(), &[step]].concat())
+        // A type that unwraps the result of parsing panics on a sample.
+        std::panic::catch_unwind(|| (self.prober)(&[self.path.as_slice(), &[step]].concat()))
+            .unwrap_or_default()
     }
 
     pub(super) fn accepts(&self, offer: Step<'_>) -> bool {

@@ -213,3 +213,26 @@ async fn the_last_release_can_decode_an_omitted_double_option_until_level_18() {
     assert_eq!(mnemon_term::from_record(stored.record()), Ok(Patch { id: 1, age: Some(None) }));
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_table_opens_although_the_functions_of_its_fields_panic_on_samples() {
+    fn to_cents<S: serde::Serializer>(euros: &u32, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u32(euros.checked_mul(100).unwrap())
+    }
+    fn from_cents<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+        u32::deserialize(from).map(|cents| cents / 100)
+    }
+    fn parse<'de, D: Deserializer<'de>>(from: D) -> Result<std::net::IpAddr, D::Error> {
+        String::deserialize(from).map(|text| text.parse().unwrap())
+    }
+    stored! {
+        enum Origin { Shop, Web(#[serde(deserialize_with = "parse")] std::net::IpAddr) }
+        #[derive(Record)]
+        struct Sale { id: u8, #[serde(serialize_with = "to_cents", deserialize_with = "from_cents")] euros: u32, origin: Origin }
+    }
+    let (node, sale) =
+        (crate::node().await, Sale { id: 1, euros: 5, origin: Origin::Web([10, 0, 0, 1].into()) });
+    let table = node.define::<Sale>("sales").await.unwrap();
+    table.write(&sale).await.unwrap();
+    assert_eq!(table.get(&1).await.unwrap(), Some(sale));
+}
