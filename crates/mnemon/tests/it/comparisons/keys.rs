@@ -191,3 +191,20 @@ async fn index_reads_and_patterns_find_an_equal_decimal_inside_a_tagged_enum() {
     let pattern = Pattern::new(vec![Slot::Any, Slot::Is(mnemon_term::to_term(&paid("1.5")).unwrap())]);
     assert_eq!(table.match_object(&pattern.unwrap()).await.unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn a_nested_field_with_serde_with_orders_by_its_own_type() {
+    #[derive(Debug, PartialEq, PartialOrd, Serialize, Deserialize)]
+    struct Serial {
+        #[serde(with = "as_text")]
+        number: i64,
+    }
+    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
+    struct Device {
+        serial: Serial,
+    }
+    let (node, devices) = (crate::node().await, [9, 10].map(|number| Device { serial: Serial { number } }));
+    let table = node.define::<Device>("devices").kind(Kind::OrderedSet).await.unwrap();
+    devices.iter().for_each(|device| table.dirty_write(device).unwrap());
+    assert_eq!(table.range(..).await.unwrap(), devices);
+}
