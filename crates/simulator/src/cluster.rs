@@ -15,8 +15,9 @@ use tokio::time::sleep;
 use crate::calm::Calm;
 use crate::client::http;
 use crate::history::History;
+use crate::holdings;
 use crate::invariants::{Invariant, readiness};
-use crate::machine::disk::Disk;
+use crate::machine::disk::{Disk, Image};
 use crate::machine::network::{CLUSTER_PORT, Network};
 use crate::machine::{self, Machine};
 use crate::node::{CLUSTER_DIRECTORY, Exit, Launch};
@@ -68,6 +69,8 @@ pub(crate) struct NodeState {
     pub(crate) may_be_removed: Cell<bool>,
     /// Whether the node may refuse to start from its directory. The operator then erases it.
     pub(crate) may_refuse: Cell<bool>,
+    /// Whether the node runs without its volume, so that the operator must not give up its predecessor.
+    pub(crate) is_unmounted: Cell<bool>,
     /// When the latest request to leave ended, or `u64::MAX` while one is in flight.
     pub(crate) leave_ended_ms: Cell<u64>,
     /// The number of faults and operations that keep the node from being restarted.
@@ -122,6 +125,7 @@ impl Cluster {
                 may_leave,
                 may_be_removed: Cell::new(false),
                 may_refuse: Cell::new(false),
+                is_unmounted: Cell::new(false),
                 leave_ended_ms: Cell::new(0),
                 holds,
                 restart_at_ms,
@@ -178,6 +182,13 @@ impl Cluster {
 
     pub(crate) fn is_running(&self, node: usize) -> bool {
         self.nodes[node].machine.is_running()
+    }
+
+    /// When a node's process started, if it is ready and has been asked neither to stop nor to leave.
+    pub(crate) fn serving_since(&self, node: usize) -> Option<u64> {
+        let state = &self.nodes[node];
+        (state.is_ready.get() && state.holds.get() == 0 && !state.may_leave.get())
+            .then(|| state.started_ms.get())
     }
 
     pub(crate) fn are_all_ready(&self) -> bool {
@@ -268,10 +279,31 @@ impl Cluster {
         self.nodes[node].machine.disk.wipe();
         self.nodes[node].is_member.set(false);
         self.nodes[node].has_joined.set(false);
+        let (members, leaving) = self.member_count_and_leaving();
+        self.tables.iter().for_each(|table| table.note_lost_disk(node, members, &leaving));
+    }
+
+    /// Restarts a node with an empty disk, and returns the contents of its real one.
+    pub(crate) fn unmount(&self, node: usize) -> Image {
+        let state = &self.nodes[node];
+        note(&machine::name(node), "volume unmounted");
+        self.kill(node);
+        let volume = state.machine.disk.copy(Path::new("/"));
+        state.machine.disk.wipe();
+        state.is_member.set(false);
+        state.has_joined.set(false);
+        state.is_unmounted.set(true);
+        let (members, leaving) = self.member_count_and_leaving();
+        self.tables.iter().for_each(|table| table.note_unmounted_disk(node, members, &leaving));
+        self.join(node);
+        self.calm.outages.begin();
+        self.calm.outages.end();
+        volume
+    }
+
+    fn member_count_and_leaving(&self) -> (usize, Vec<usize>) {
         let members = self.members();
-        let leaving: Vec<_> =
-            members.iter().copied().filter(|other| self.nodes[*other].may_leave.get()).collect();
-        self.tables.iter().for_each(|table| table.note_lost_disk(node, members.len(), &leaving));
+        (members.len(), members.into_iter().filter(|node| self.nodes[*node].may_leave.get()).collect())
     }
 
     /// Starts a node that joins through all members.
@@ -320,8 +352,11 @@ impl Cluster {
             let (leaving, staying): (Vec<_>, Vec<_>) = self.members().into_iter().partition(is_leaving);
             // A node accepts writes to eventual tables before the monitor has seen that it joined.
             let affected = self.tables.iter().filter(|table| node.has_joined.get() || table.is_eventual());
-            affected
-                .for_each(|table| table.note_lost_memory(index, exit, &self.calm, staying.len(), &leaving));
+            for table in affected {
+                if let Some(since) = table.exposed_since(index, exit, &self.calm, staying.len(), &leaving) {
+                    table.note_lost_memory(since, holdings::rows_in_memory(self, table));
+                }
+            }
         }
         if has_failed {
             node.restart_at_ms.set(timeline::now().ms + RESTART_AFTER_MS);

@@ -43,6 +43,7 @@ impl Scenario {
             start_together: false,
             create_at_start: false,
             start_on_old_version: false,
+            group_slots: None,
             think_ms: 1,
             burst_ms: 0,
             initial_rows: 0,

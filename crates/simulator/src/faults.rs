@@ -56,6 +56,10 @@ pub enum Fault {
         /// The added delay.
         latency_ms: u64,
     },
+    /// No sync of a log returns.
+    HungDisk,
+    /// SIGKILL, and a restart at once. The replicas of data groups do not finish loading.
+    SlowStart,
     /// The system clock is stepped, and stepped back when the fault ends.
     ClockJump {
         /// The size of the step.
@@ -70,22 +74,24 @@ const DROP_EVERY: Duration = Duration::from_millis(700);
 
 impl Fault {
     define_kinds! {
-        Self::Kill => "kill",
-        Self::PowerLoss { .. } => "power",
-        Self::Terminate => "sigterm",
-        Self::Pause => "pause",
-        Self::Suspend => "suspend",
-        Self::Cut => "cut",
-        Self::OneWayCut { .. } => "one-way",
-        Self::BridgeCut(_) => "bridge",
-        Self::DropConnections => "reset",
-        Self::RefuseConnections => "refuse",
-        Self::SlowLinks { .. } => "slow-net",
-        Self::FullDisk => "full",
-        Self::SlowDisk { .. } => "slow-disk",
-        Self::ClockJump { .. } => "clock",
-        Self::WipedDisk => "wipe",
-    }
+            Self::Kill => "kill",
+            Self::PowerLoss { .. } => "power",
+            Self::Terminate => "sigterm",
+            Self::Pause => "pause",
+            Self::Suspend => "suspend",
+            Self::Cut => "cut",
+            Self::OneWayCut { .. } => "one-way",
+            Self::BridgeCut(_) => "bridge",
+            Self::DropConnections => "reset",
+            Self::RefuseConnections => "refuse",
+            Self::SlowLinks { .. } => "slow-net",
+            Self::FullDisk => "full",
+            Self::SlowDisk { .. } => "slow-disk",
+            Self::ClockJump { .. } => "clock",
+            Self::WipedDisk => "wipe",
+    Self::HungDisk => "hung",
+    Self::SlowStart => "slow-start",
+        }
 
     /// The fault that the guarantees cover in the cluster's current state.
     pub(crate) fn limited(&self, cluster: &Cluster) -> Self {
@@ -108,7 +114,9 @@ impl Fault {
             | Self::BridgeCut(_)
             | Self::DropConnections
             | Self::RefuseConnections
-            | Self::FullDisk => Some(&cluster.calm.outages),
+            | Self::FullDisk
+            | Self::HungDisk
+            | Self::SlowStart => Some(&cluster.calm.outages),
         };
         // A peer notices an absence a few seconds late, and absences add up.
         if cluster.scenario.settings.replace_after_s < 60 {
@@ -135,8 +143,13 @@ impl Fault {
             | Self::SlowLinks { .. }
             | Self::FullDisk
             | Self::SlowDisk { .. }
+            | Self::HungDisk
+            | Self::SlowStart
             | Self::ClockJump { .. } => {
                 self.set(cluster, nodes, true);
+                if *self == Self::SlowStart {
+                    nodes.iter().for_each(|node| cluster.kill(*node));
+                }
                 let blocked = self.blocked_directions(cluster, nodes);
                 blocked.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
                 sleep(duration).await;
@@ -187,6 +200,8 @@ impl Fault {
                 Self::Suspend => count(&machine.suspends),
                 Self::FullDisk if is_on => _ = disk.full.fetch_add(1, Relaxed),
                 Self::FullDisk => _ = disk.full.fetch_sub(1, Relaxed),
+                Self::HungDisk => _ = disk.hangs.fetch_add(sign, Relaxed),
+                Self::SlowStart => _ = disk.slow_loads.fetch_add(sign, Relaxed),
                 Self::SlowDisk { latency_ms } if is_on => _ = disk.latency_ms.fetch_add(latency_ms, Relaxed),
                 Self::SlowDisk { latency_ms } => _ = disk.latency_ms.fetch_sub(latency_ms, Relaxed),
                 Self::SlowLinks { delay_ms, bytes_per_s } if is_on => {
@@ -233,6 +248,8 @@ impl Fault {
             | Self::FullDisk
             | Self::SlowDisk { .. }
             | Self::ClockJump { .. }
+            | Self::HungDisk
+            | Self::SlowStart
             | Self::WipedDisk => (false, false),
         };
         let pairs = nodes.iter().flat_map(|node| others.iter().map(move |other| (*node, *other)));

@@ -5,6 +5,7 @@ pub(crate) mod alarms;
 pub(crate) mod availability;
 pub(crate) mod backups;
 pub(crate) mod balances;
+pub(crate) mod continuity;
 pub(crate) mod convergence;
 mod counters;
 pub(crate) mod durability;
@@ -13,6 +14,7 @@ mod expiry;
 mod fetches;
 pub(crate) mod leftovers;
 mod linearizability;
+pub(crate) mod losses;
 pub(crate) mod no_crashes;
 mod queues;
 pub(crate) mod quorum_check;
@@ -66,7 +68,11 @@ pub enum Invariant {
     Readiness,
     /// A table that is out of service has an alarm.
     Alarms,
-    /// No job, lock or replica is left behind.
+    /// A table that has lost an acknowledged row has the alarm `data_lost`.
+    Losses,
+    /// Without faults, a graceful restart or a change of the layout fails no request on the other nodes.
+    Continuity,
+    /// No job, lock, replica or group is left behind.
     Leftovers,
     /// The cluster ends at the highest format level that all its nodes support.
     Upgrades,

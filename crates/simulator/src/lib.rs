@@ -11,6 +11,7 @@ mod commit_phases;
 mod conformance;
 mod faults;
 mod history;
+mod holdings;
 mod invariants;
 mod kinds;
 pub mod known;

@@ -18,6 +18,7 @@ use crate::workloads::ATTRIBUTES;
 pub(crate) const RESP_PORT: u16 = 7070;
 pub(crate) const HTTP_PORT: u16 = 7072;
 pub(crate) const CLUSTER_DIRECTORY: &str = "/data/cluster";
+pub(crate) const GROUPS_DIRECTORY: &str = "/data/cluster/groups";
 
 /// The command line of a node.
 pub(crate) struct Launch {

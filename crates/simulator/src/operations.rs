@@ -96,6 +96,8 @@ pub enum NodeOperation {
     Wipe(usize),
     /// Copies a stopped node's cluster data, lets the node run, and then starts it from that copy.
     Revert(usize),
+    /// Starts a node without its volume. If the cluster does not admit it, starts it again with the volume.
+    Unmount(usize),
     /// Takes a few cluster backups, while a client writes to all tables in turn.
     Backup,
 }
@@ -131,14 +133,14 @@ impl Operation {
     pub(crate) fn min_nodes(&self) -> usize {
         use NodeOperation::{
             Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
-            StopIfAllowed, Wipe,
+            StopIfAllowed, Unmount, Wipe,
         };
         use TableOperation::{
             AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
         };
         match self {
             Self::Table(_, TableOperation::ChangeSetting(_)) => 1,
-            Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_)) => 3,
+            Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_) | Unmount(_)) => 3,
             Self::Nodes(Leave | DetachedLeave { .. } | Recover)
             | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
             Self::Nodes(Backup | Join | RollingRestart | StopIfAllowed(_))
@@ -151,10 +153,10 @@ impl Operation {
     pub(crate) fn needs_calm(&self) -> bool {
         use NodeOperation::{
             Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
-            StopIfAllowed, Wipe,
+            StopIfAllowed, Unmount, Wipe,
         };
         match self {
-            Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_)) => true,
+            Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_) | Unmount(_)) => true,
             Self::Nodes(Backup | Join | Leave | DetachedLeave { .. } | RollingRestart | StopIfAllowed(_))
             | Self::Table(..) => false,
         }
@@ -164,7 +166,7 @@ impl Operation {
     pub(crate) fn spare_machines(&self) -> usize {
         use NodeOperation::{
             Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
-            StopIfAllowed, Wipe,
+            StopIfAllowed, Unmount, Wipe,
         };
         match self {
             Self::Nodes(Join) => 1,
@@ -177,7 +179,7 @@ impl Operation {
                 | RollingRestart
                 | StopIfAllowed(_),
             )
-            | Self::Nodes(Wipe(_) | Revert(_) | Backup)
+            | Self::Nodes(Wipe(_) | Revert(_) | Unmount(_) | Backup)
             | Self::Table(..) => 0,
         }
     }
@@ -204,6 +206,7 @@ impl Operation {
             Self::Nodes(NodeOperation::Replace(position)) => membership::replace(cluster, *position).await,
             Self::Nodes(NodeOperation::Wipe(position)) => identity::wipe(cluster, *position).await,
             Self::Nodes(NodeOperation::Revert(position)) => identity::revert(cluster, *position).await,
+            Self::Nodes(NodeOperation::Unmount(position)) => identity::unmount(cluster, *position).await,
             Self::Nodes(NodeOperation::Recover) => membership::recover(cluster, via).await,
             Self::Nodes(NodeOperation::RollingRestart) => restarts::roll(cluster).await,
             Self::Nodes(NodeOperation::StopIfAllowed(position)) => {
@@ -250,18 +253,19 @@ impl TableOperation {
 
 impl NodeOperation {
     define_kinds! {
-        Self::Join => "join",
-        Self::Leave => "leave",
-        Self::DetachedLeave { .. } => "detached-leave",
-        Self::Forget(_) => "forget",
-        Self::Replace(_) => "replace",
-        Self::Recover => "recover",
-        Self::RollingRestart => "rolling-restart",
-        Self::StopIfAllowed(_) => "stop-if-allowed",
-        Self::Wipe(_) => "wipe",
-        Self::Revert(_) => "revert",
-        Self::Backup => "backup",
-    }
+            Self::Join => "join",
+            Self::Leave => "leave",
+            Self::DetachedLeave { .. } => "detached-leave",
+            Self::Forget(_) => "forget",
+            Self::Replace(_) => "replace",
+            Self::Recover => "recover",
+            Self::RollingRestart => "rolling-restart",
+            Self::StopIfAllowed(_) => "stop-if-allowed",
+            Self::Wipe(_) => "wipe",
+            Self::Revert(_) => "revert",
+    Self::Unmount(_) => "unmount",
+            Self::Backup => "backup",
+        }
 }
 
 /// Sends an administrative command, and notes it and its result in the timeline.

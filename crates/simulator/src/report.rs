@@ -24,9 +24,16 @@ pub struct Report {
     pub faults: Vec<String>,
     /// How many operations and client calls succeeded, and how many were attempted, by kind.
     pub successes: BTreeMap<String, (u64, u64)>,
+    /// How many acknowledged rows were checked, and how many were excused by a possible loss, by kind of placement.
+    pub rows: BTreeMap<String, (usize, usize)>,
 }
 
 impl Report {
+    pub(crate) fn count_rows(&mut self, class: &str, checked: usize, excused: usize) {
+        let total = self.rows.entry(class.to_owned()).or_default();
+        *total = (total.0 + checked, total.1 + excused);
+    }
+
     pub(crate) fn count(&mut self, kind: &str, has_succeeded: bool) {
         let (succeeded, attempted) = self.successes.entry(kind.to_owned()).or_default();
         *succeeded += u64::from(has_succeeded);

@@ -17,8 +17,9 @@ use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
-    absent_nodes, backup_pause, forget_during_split, lost_replies, lost_target, missed_tables,
-    outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk, stalled_switch, two_copies,
+    absent_nodes, backup_pause, forget_during_split, graceful_stops, guarantees, lost_replies, lost_target,
+    missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk,
+    stalled_switch, turnover, two_copies,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -83,6 +84,19 @@ pub enum Mode {
     Substitutes,
     /// One writer on the first node, while the second and the third are restarted in turn.
     GracefulRestarts,
+    /// A stop of the node that decides transactions on a table of other nodes. Needs three nodes and no tables.
+    StoppingPrimary,
+    /// A stop of the only current copy of a RAM table. Needs five nodes and no tables.
+    StoppingLastCopy,
+    /// Hung disks on each node in turn, and on all at once. Needs three nodes and no tables.
+    HungDisks,
+    /// Each cell of the table that opens `docs/guarantees.md`. Needs three nodes and no tables.
+    Guarantees,
+    /// The replacement of many nodes in turn, under writes. Needs few `group_slots`.
+    Turnover,
+    /// The return of a node whose group was retired, and its slot reused. Needs four nodes, no tables and one
+    /// `group_slots`.
+    ReusedSlot,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -98,7 +112,11 @@ pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
     let settings = scenario.settings;
     let tick = Duration::from_millis(settings.tick_ms.max(1));
     let spares: usize = scenario.operations.iter().map(|planned| planned.operation.spare_machines()).sum();
-    let machines = if mode == Mode::Scale { scale::MACHINES } else { scenario.nodes + spares };
+    let machines = match mode {
+        Mode::Scale => scale::MACHINES,
+        Mode::Turnover => scenario.nodes + 1,
+        _ => scenario.nodes + spares,
+    };
     let mut sim = turmoil::Builder::new()
         .rng_seed(scenario.seed)
         .epoch(SystemTime::UNIX_EPOCH)
@@ -145,6 +163,15 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::UnmountedVolume => absent_nodes::check_unmounted_volume(cluster).await,
         Mode::HiddenSource => absent_nodes::check_hidden_source(cluster).await,
         Mode::Substitutes => absent_nodes::check_substitutes(cluster).await,
+        Mode::StoppingPrimary => graceful_stops::check_transactions(cluster).await,
+        Mode::StoppingLastCopy => graceful_stops::check_last_copy(cluster).await,
+        Mode::HungDisks => stalled_disk::check_hung_disks(cluster).await,
+        Mode::Guarantees => guarantees::check(cluster).await,
+        Mode::ReusedSlot => turnover::check_reused_slot(cluster).await,
+        Mode::Turnover => {
+            create_tables(cluster).await;
+            turnover::check(cluster).await;
+        }
         Mode::GracefulRestarts => {
             create_tables(cluster).await;
             two_copies::check_graceful_restarts(cluster).await;
@@ -201,6 +228,7 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
     for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
         if let Some(keys) = convergence::check(cluster, index).await {
             durability::check(cluster, table, &keys);
+            invariants::losses::check(cluster, index, &keys).await;
             invariants::settings::check(cluster, table).await;
             if has_subscribers(index) {
                 events::check_delivery(cluster, index, &received).await;

@@ -59,6 +59,9 @@ pub struct Settings {
     /// Whether the nodes support only the oldest format level, until a rolling restart upgrades them.
     #[serde(default)]
     pub start_on_old_version: bool,
+    /// The number of slots for replica groups after which the cluster returns to the first free one.
+    #[serde(default)]
+    pub group_slots: Option<u32>,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
     /// How long the clients hardly pause after something has happened. Most races need a call in flight.
@@ -124,6 +127,13 @@ pub enum Trigger {
         operation: usize,
         /// The number of steps since the fence.
         step: u64,
+    },
+    /// A moment while the cluster recovers from another fault. The fault is skipped if too few others occur.
+    Recovery {
+        /// The number of faults that must have ended.
+        ends: usize,
+        /// The delay after the last of them.
+        after_ms: u64,
     },
     /// A moment during a two-phase commit. If none occurs soon, the fault starts anyway.
     Commit {

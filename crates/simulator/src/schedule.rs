@@ -37,6 +37,10 @@ struct Schedule {
     operations: Vec<Cell<Progress>>,
     /// The kinds of the faults in progress.
     faults: RefCell<Vec<&'static str>>,
+    /// The number of faults that have ended.
+    ended_faults: Cell<usize>,
+    /// The number of faults that have neither ended nor been skipped, except those that wait for others to end.
+    pending_faults: Cell<usize>,
     /// Held during an operation on nodes.
     nodes_turn: Mutex<()>,
 }
@@ -45,14 +49,26 @@ struct Schedule {
 pub(crate) async fn run(cluster: &Rc<Cluster>) {
     let scenario = &cluster.scenario;
     let operations = vec![Cell::default(); scenario.operations.len()];
-    let (faults, nodes_turn) = Default::default();
-    let schedule = Rc::new(Schedule { cluster: cluster.clone(), operations, faults, nodes_turn });
+    let (faults, ended_faults, nodes_turn) = Default::default();
+    let pending_faults = Cell::new(scenario.faults.len());
+    let schedule = Rc::new(Schedule {
+        cluster: cluster.clone(),
+        operations,
+        faults,
+        ended_faults,
+        pending_faults,
+        nodes_turn,
+    });
     let mut tasks = JoinSet::new();
     for (index, planned) in scenario.operations.iter().enumerate() {
         tasks.spawn_local(schedule.clone().operate(index, planned.clone()));
     }
     for planned in &scenario.faults {
-        tasks.spawn_local(schedule.clone().disturb(planned.clone()));
+        let (schedule, planned) = (schedule.clone(), planned.clone());
+        tasks.spawn_local(async move {
+            schedule.disturb(planned).await;
+            schedule.pending_faults.update(|count| count - 1);
+        });
     }
     tasks.join_all().await;
 }
@@ -97,7 +113,7 @@ impl Schedule {
         self.operations[index].set(Progress::Ended);
     }
 
-    async fn disturb(self: Rc<Self>, PlannedFault { trigger, target, fault, for_ms }: PlannedFault) {
+    async fn disturb(&self, PlannedFault { trigger, target, fault, for_ms }: PlannedFault) {
         let cluster = &self.cluster;
         let Some(coordinator) = self.wait_for(trigger).await else { return };
         let mut nodes = match target {
@@ -127,6 +143,7 @@ impl Schedule {
         let position = self.faults.borrow().iter().position(|kind| *kind == fault.kind());
         self.faults.borrow_mut().swap_remove(position.expect("it was added above"));
         note("FAULT", format_args!("{what} ends"));
+        self.ended_faults.update(|count| count + 1);
         cluster.stir();
     }
 
@@ -147,6 +164,18 @@ impl Schedule {
                 cluster.stir();
                 sleep(Duration::from_millis(lead_ms)).await;
                 true
+            }
+            Trigger::Recovery { ends, after_ms } => {
+                self.pending_faults.update(|count| count - 1);
+                while self.ended_faults.get() < ends && self.pending_faults.get() > 0 {
+                    sleep(Duration::from_millis(cluster.scenario.settings.tick_ms)).await;
+                }
+                self.pending_faults.update(|count| count + 1);
+                let is_reached = self.ended_faults.get() >= ends;
+                if is_reached {
+                    sleep(Duration::from_millis(after_ms)).await;
+                }
+                is_reached
             }
             Trigger::Step { operation, step } => {
                 self.during(operation, |first| cluster.steps.get() >= first + step).await

@@ -3,6 +3,8 @@
 pub(crate) mod absent_nodes;
 pub(crate) mod backup_pause;
 pub(crate) mod forget_during_split;
+pub(crate) mod graceful_stops;
+pub(crate) mod guarantees;
 mod latency;
 pub(crate) mod lost_replies;
 pub(crate) mod lost_target;
@@ -14,4 +16,5 @@ pub(crate) mod scale;
 pub(crate) mod stalled_disk;
 pub(crate) mod stalled_switch;
 mod steps;
+pub(crate) mod turnover;
 pub(crate) mod two_copies;

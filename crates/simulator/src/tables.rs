@@ -4,6 +4,8 @@
 //! *era*, and clients put the era into their keys. Most invariants can therefore ignore resets.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use crate::calm::Calm;
 use crate::node::Exit;
@@ -36,12 +38,14 @@ pub(crate) struct Table {
 }
 
 /// A reset that took effect at some time between two moments.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Reset {
     pub(crate) start: Moment,
     /// `NEVER` while the reset may still take effect.
     pub(crate) end: Moment,
     pub(crate) effect: Effect,
+    /// The keys of the rows that a loss must not affect, because another replica had them.
+    pub(crate) spared: Rc<BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -130,7 +134,7 @@ impl Table {
     /// Records a reset, and starts a new era.
     pub(crate) fn reset(&self, start: Moment, end: Moment, effect: Effect) {
         let (mut resets, mut eras) = (self.resets.borrow_mut(), self.eras.borrow_mut());
-        resets.push(Reset { start, end, effect });
+        resets.push(Reset { start, end, effect, spared: Rc::default() });
         eras.iter_mut().for_each(|era| era.until = era.until.min(start));
         let is_pending = resets.iter().any(|reset| reset.end == Moment::NEVER);
         let until = if is_pending { Moment::default() } else { Moment::NEVER };
@@ -178,28 +182,34 @@ impl Table {
         in_ram.filter_map(remaining).min()
     }
 
-    /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`. `members` excludes the
-    /// nodes in `leaving`, which may still run after their removal.
-    pub(crate) fn note_lost_memory(
+    /// The moment after which writes to a RAM table may be lost when a process ends, if any. See `docs/guarantees.md`.
+    /// `members` excludes the nodes in `leaving`, which may still run after their removal.
+    pub(crate) fn exposed_since(
         &self,
         machine: usize,
         exit: &Exit,
         calm: &Calm,
         members: usize,
         leaving: &[usize],
-    ) {
-        let Some(replicas) = self.replicas_in_ram(machine, members, leaving) else { return };
+    ) -> Option<Moment> {
+        let replicas = self.replicas_in_ram(machine, members, leaving)?;
         let (now, is_graceful) = (timeline::now(), *exit == Exit::Stopped);
         let is_partitioned = self.placements.borrow().iter().all(|of| of.partitions.is_some());
-        let since = match (self.is_eventual(), replicas) {
-            (true, 2..) if calm.is_calm() && is_graceful => return,
-            (true, 2..) if calm.is_calm() => Moment::at(now.ms.saturating_sub(REPLICATED_WITHIN_MS)),
-            (false, 3..) if calm.is_connected() => return,
-            (false, 2) if calm.is_calm() => return,
-            (false, 1) if calm.is_calm() && is_graceful && is_partitioned && members > 1 => return,
-            _ => Moment::default(),
-        };
+        match (self.is_eventual(), replicas) {
+            (true, 2..) if calm.is_calm() && is_graceful => None,
+            (true, 2..) if calm.is_calm() => Some(Moment::at(now.ms.saturating_sub(REPLICATED_WITHIN_MS))),
+            (false, 3..) if calm.is_connected() => None,
+            (false, 2) if calm.is_calm() => None,
+            (false, 1) if calm.is_calm() && is_graceful && is_partitioned && members > 1 => None,
+            _ => Some(Moment::default()),
+        }
+    }
+
+    /// Records that the writes after `since` may be lost, except for the rows that other replicas hold.
+    pub(crate) fn note_lost_memory(&self, since: Moment, held: BTreeSet<String>) {
+        let now = timeline::now();
         self.reset(now, now, Effect::Lost(since));
+        self.resets.borrow_mut().last_mut().expect("it was just added").spared = Rc::new(held);
     }
 
     /// Records that machines may be unreachable for longer than `--replace-after`, after which eventual partitions
@@ -230,13 +240,27 @@ impl Table {
         }
     }
 
+    /// Whether a machine that is not among the `members` may have had the last replica.
+    fn is_last(&self, machine: usize, of: &Placement, members: usize, leaving: &[usize]) -> bool {
+        // A node that is leaving may have given up its replica already.
+        self.replicas_including(machine, of, members + 1)
+            .is_some_and(|count| count <= 1 + named_among(of, leaving))
+    }
+
+    /// Like [`note_lost_disk`](Self::note_lost_disk), but the disk returns if it has the last replica of a disk table.
+    pub(crate) fn note_unmounted_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
+        let is_protected = |of: &Placement| {
+            of.storage.is_on_disc() && self.home().is_none() && self.is_last(machine, of, members, leaving)
+        };
+        if !self.placements.borrow().iter().all(is_protected) {
+            self.note_lost_disk(machine, members, leaving);
+            self.lost_in_era.set(None);
+        }
+    }
+
     /// Records that a machine is lost with its disk, and that `members` remain.
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
-        // A node that is leaving may have given up its replica already.
-        let is_last = |of: &Placement| {
-            let given_up = named_among(of, leaving);
-            self.replicas_including(machine, of, members + 1).is_some_and(|count| count <= 1 + given_up)
-        };
+        let is_last = |of: &Placement| self.is_last(machine, of, members, leaving);
         let is_only_there = |of: &Placement| {
             of.copies == Copies::Named(vec![machine])
                 && of.storage == Storage::Disc

@@ -19,6 +19,7 @@ use crate::client::{Client, Failure, NOT_CONNECTED};
 use crate::cluster::Cluster;
 use crate::history::{Action, Call, Outcome};
 use crate::invariants::Invariant;
+use crate::invariants::continuity;
 use crate::machine;
 use crate::scenario::Copies;
 use crate::tables::Table;
@@ -114,13 +115,21 @@ impl TableClient {
             let suitable: Vec<_> = cluster.scenario.workloads.iter().filter(|one| one.suits(table)).collect();
             if !suitable.is_empty() {
                 let workload = *self.random.pick(&suitable);
-                let did_exist = self.is_table_certain();
+                let (did_exist, serving_since) = (self.is_table_certain(), cluster.serving_since(node));
+                let was_served = self.table().is_served_by(node);
                 let result = self.call(workload).await;
                 if let Err(failure) = &result
                     && did_exist
                     && self.is_table_certain()
                 {
                     self.check_refusal(workload, failure);
+                }
+                if let Err(failure) = &result
+                    && was_served
+                    && serving_since.is_some()
+                    && serving_since == cluster.serving_since(node)
+                {
+                    continuity::check(&cluster, self.table(), node, workload, failure);
                 }
                 timeline::with_report(|report| report.count(&format!("{workload:?}"), result.is_ok()));
             }

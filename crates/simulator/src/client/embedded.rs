@@ -19,7 +19,7 @@ pub(crate) type ProgramSlot = Arc<Mutex<Weak<Program>>>;
 
 /// The state that an embedding program keeps between calls.
 pub(crate) struct Program {
-    catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     /// A handle is kept until its table is dropped, so it has to follow moves and transformations.
     tables: Mutex<BTreeMap<String, Arc<Table>>>,
 }

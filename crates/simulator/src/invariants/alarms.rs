@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_http::api::{Alarm, AlarmHistory, Alarms};
+use mnemon_http::api::{Alarm, AlarmHistory, Alarms, Severity};
 
 use super::Invariant;
 use crate::client::http;
@@ -14,15 +14,21 @@ use crate::timeline;
 
 /// How long all writes to a table may fail without an alarm.
 const WITHIN_MS: u64 = 15_000;
+/// A slow disk delays the answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(7);
+
 /// The longest delay between the end of a condition and the clearing of its alarm in the history.
 const CLEARS_WITHIN: Duration = Duration::from_millis(3_500);
-/// The alarms that describe a risk, and are also active while all tables work.
-const STANDING: [&str; 3] = ["last_copy", "one_copy", "two_nodes"];
+/// Whether an alarm tells the operator that a table is out of service. A warning about a node does not.
+fn explains_outage(table: &str, name: &str, subject: &str, severity: Severity) -> bool {
+    subject == table || severity == Severity::Critical && name != "data_lost"
+}
 
 /// Watches the calls of the clients for the whole run.
 pub(crate) async fn watch(cluster: Rc<Cluster>) {
     // The last time at which an alarm explained an outage.
     let mut explained_ms = 0;
+    let mut reporting_since_ms = vec![0; cluster.nodes.len()];
     // For each table, the last time at which no alarm was due for its loss.
     let mut excused_ms = vec![timeline::now().ms; cluster.tables.len()];
     // For each table, the last time at which it was being dropped or created. Writes are expected to fail then.
@@ -43,26 +49,31 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
                     .violated(Some(table), "its only replica is lost, but no alarm names it".to_owned());
             }
         }
-        // A node that cannot answer counts as an alarm, as in `has_alarm`.
-        if cluster.members().into_iter().any(|node| !cluster.nodes[node].machine.is_executing()) {
-            explained_ms = timeline::now().ms;
+        // Only a node that has been running for the whole outage can be expected to report it.
+        let can_report = |node: usize| cluster.is_ready(node) && cluster.nodes[node].machine.is_executing();
+        for (node, since_ms) in reporting_since_ms.iter_mut().enumerate() {
+            if !can_report(node) {
+                *since_ms = timeline::now().ms;
+            }
         }
+        explained_ms = explained_ms.max(reporting_since_ms.iter().copied().min().unwrap_or(0));
         let Some((table, failed)) = (0..cluster.tables.len())
             .find_map(|table| Some((table, outage(&cluster, table, replaced_ms[table])?)))
         else {
             continue;
         };
-        if has_alarm(&cluster, |alarm| !STANDING.contains(&alarm.name.as_str())).await {
+        let name = &cluster.tables[table].name;
+        if has_alarm(&cluster, |of| explains_outage(name, &of.name, &of.subject, of.severity)).await {
             explained_ms = timeline::now().ms;
         } else if outage(&cluster, table, explained_ms).is_some() {
             // Alarms are polled only once an outage is long, so an earlier one may already have cleared.
-            explained_ms = explained_ms.max(last_cleared_ms(&cluster).await);
+            explained_ms = explained_ms.max(last_cleared_ms(&cluster, name).await);
             if outage(&cluster, table, explained_ms).is_none() {
                 continue;
             }
             // An alarm whose condition has just ended is no longer listed, but is not cleared yet.
             tokio::time::sleep(CLEARS_WITHIN).await;
-            if last_cleared_ms(&cluster).await > explained_ms {
+            if last_cleared_ms(&cluster, name).await > explained_ms {
                 continue;
             }
             let message = format!("no node has an alarm, but all writes have failed since {failed}");
@@ -91,20 +102,19 @@ fn outage(cluster: &Cluster, table: usize, since_ms: u64) -> Option<Call> {
     is_long.then(|| (*first).clone())
 }
 
-/// The last time at which an alarm that is not in [`STANDING`] was cleared, or 0. Ignores times in the future,
+/// The last time at which an alarm that explains an outage of the table was cleared, or 0. Ignores times in the future,
 /// which come from a clock that was ahead.
-async fn last_cleared_ms(cluster: &Cluster) -> u64 {
+async fn last_cleared_ms(cluster: &Cluster, table: &str) -> u64 {
     let mut last_ms: u64 = 0;
     for node in cluster.members() {
         let asked = http::get::<AlarmHistory>(cluster, node, "/api/v1/alarms/history");
-        let Ok(Ok(AlarmHistory { entries })) = tokio::time::timeout(Duration::from_secs(1), asked).await
-        else {
-            return timeline::now().ms;
+        let Ok(Ok(AlarmHistory { entries })) = tokio::time::timeout(ANSWER_WITHIN, asked).await else {
+            continue;
         };
         let now_ms = timeline::now().ms;
         last_ms = entries
             .iter()
-            .filter(|entry| !STANDING.contains(&entry.name.as_str()))
+            .filter(|entry| explains_outage(table, &entry.name, &entry.subject, entry.severity))
             .filter_map(|entry| entry.cleared_ms?.checked_sub(START_MS))
             .filter(|cleared_ms| *cleared_ms <= now_ms)
             .fold(last_ms, u64::max);
@@ -112,14 +122,13 @@ async fn last_cleared_ms(cluster: &Cluster) -> u64 {
     last_ms
 }
 
-/// Whether some node has a matching alarm, or does not answer, which any monitoring system reports too.
+/// Whether some node has a matching alarm.
 pub(crate) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
-        let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(Duration::from_secs(1), asked).await else {
-            return true;
-        };
-        if alarms.iter().any(&matches) {
+        if let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(ANSWER_WITHIN, asked).await
+            && alarms.iter().any(&matches)
+        {
             return true;
         }
     }

@@ -6,6 +6,7 @@ use super::Invariant;
 use crate::cluster::Cluster;
 use crate::history::{Action, Call, Outcome};
 use crate::tables::{Effect, Reset, Table};
+use crate::timeline;
 
 /// Checks the `keys` that a table has at the end of a run.
 pub(crate) fn check(cluster: &Cluster, table: &Table, keys: &BTreeSet<String>) {
@@ -13,6 +14,10 @@ pub(crate) fn check(cluster: &Cluster, table: &Table, keys: &BTreeSet<String>) {
     let inserts = calls.iter().filter(|call| call.table == table.name && call.action == Action::Insert);
     let is_wrong =
         |call: &&Call| must_exist(call, &resets).is_some_and(|must| must != keys.contains(&call.key));
+    let acknowledged = inserts.clone().filter(|call| call.is_done());
+    let excused = acknowledged.clone().filter(|call| must_exist(call, &resets).is_none()).count();
+    let checked = acknowledged.count() - excused;
+    timeline::with_report(|report| report.count_rows(&table.placement().class(), checked, excused));
     let wrong: Vec<&Call> = inserts.filter(is_wrong).collect();
     if let (Some(first), Some(last)) = (wrong.first(), wrong.last()) {
         let state = if keys.contains(&first.key) { "present" } else { "missing" };
@@ -31,7 +36,11 @@ pub(super) fn must_exist(insert: &Call, resets: &[Reset]) -> Option<bool> {
     }
     let apply = |exists, reset: &Reset| match reset.effect {
         _ if insert.start > reset.end => exists,
-        Effect::Lost(since) if insert.end < since && exists == Some(true) => exists,
+        Effect::Lost(since)
+            if (insert.end < since || reset.spared.contains(&insert.key)) && exists == Some(true) =>
+        {
+            exists
+        }
         Effect::Restored(began, _) if insert.end < began => exists,
         Effect::Restored(_, ended) if insert.start > ended && insert.end < reset.start => Some(false),
         Effect::Removed if insert.end < reset.start && !may_be_undone(reset, resets) => Some(false),

@@ -1,7 +1,8 @@
-//! No job, lock or replica is left behind: every table can be dropped, and no node stores it afterwards.
+//! No job, lock, replica or group is left behind: every table can be dropped, and no node stores it afterwards.
 
 use std::rc::Rc;
 
+use mnemon_control::FormatLevel;
 use mnemon_http::api::{Placement, Status};
 use tokio::time::sleep;
 
@@ -43,7 +44,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     }
 }
 
-/// Describes a running job, or a replica of a table that is not a database.
+/// Describes a running job, a replica of a table that is not a database, or an unused group.
 async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Failure> {
     let status: Status = http::get(cluster, node, "/api/v1/status").await?;
     if let Some(change) = status.changes.first() {
@@ -51,5 +52,21 @@ async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Fail
     }
     let placement: Placement = http::get(cluster, node, "/api/v1/placement").await?;
     let mut tables = placement.groups.iter().flat_map(|group| &group.tables);
-    Ok(tables.find(|table| !table.starts_with("db")).map(|table| format!("a replica of {table}")))
+    if let Some(table) = tables.find(|table| !table.starts_with("db")) {
+        return Ok(Some(format!("a replica of {table}")));
+    }
+    Ok(unused_group(cluster, node).map(|group| format!("the unused group {group}")))
+}
+
+/// A group that has a directory on a machine, but no tables.
+pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<u32> {
+    let machine = &cluster.nodes[node].machine;
+    let catalog = machine.program.lock().upgrade()?.catalog.clone();
+    let is_unused = |group: &u32| catalog.tables_of_group(*group).is_empty();
+    machine
+        .disk
+        .groups()
+        .into_iter()
+        .find(is_unused)
+        .filter(|_| catalog.format_level() >= Some(FormatLevel::FAILOVER.0))
 }

@@ -1,20 +1,23 @@
 //! A machine's disk: a tree of [`FaultyDisc`] directories that can lose power, fill up or become slow.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use mnemon_disc::DataDirectory;
 use mnemon_disc::rows::RowTrees;
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::volume::Volume;
 use mnemon_disc::{Disc, DiscError, DiscFile};
 
 use super::fiber;
+use crate::cluster::POLL;
+use crate::node::{CLUSTER_DIRECTORY, GROUPS_DIRECTORY};
 
 /// The prefixes of the names of log segments. A segment is opened as a spare, and stays open when it is renamed.
 const LOG_PREFIXES: [&str; 2] = ["log-", "spare-"];
@@ -33,6 +36,10 @@ pub(crate) struct State {
     pub(crate) latency_ms: AtomicU64,
     /// The number of faults that keep the disk full.
     pub(crate) full: Arc<AtomicU64>,
+    /// The number of faults that keep the syncs of logs from returning.
+    pub(crate) hangs: AtomicI32,
+    /// The number of faults that keep the replicas of data groups from being opened.
+    pub(crate) slow_loads: AtomicI32,
     /// Whether a write of the current process has failed for lack of space.
     has_refused_write: AtomicBool,
     /// The number of completed syncs.
@@ -55,6 +62,13 @@ impl State {
 
     fn latency(&self) -> Duration {
         Duration::from_millis(self.latency_ms.load(Relaxed))
+    }
+}
+
+/// Blocks the calling thread while any of these faults is active.
+fn block_during(faults: &AtomicI32) {
+    while faults.load(Relaxed) > 0 && fiber::is_running() {
+        fiber::block_on(pin!(tokio::time::sleep(POLL)));
     }
 }
 
@@ -109,6 +123,23 @@ impl Disk {
         self.directories.borrow_mut().extend(copies);
     }
 
+    /// The number of files in all directories.
+    pub(crate) fn file_count(&self) -> usize {
+        self.directories.borrow().values().map(|of| of.files.list().map_or(0, |names| names.len())).sum()
+    }
+
+    /// The data groups that have a directory.
+    pub(crate) fn groups(&self) -> BTreeSet<u32> {
+        let number = |path: &PathBuf| path.strip_prefix(GROUPS_DIRECTORY).ok()?.to_str()?.parse().ok();
+        self.directories.borrow().keys().filter_map(number).collect()
+    }
+
+    /// The size of the main group's latest snapshot, without its rows.
+    pub(crate) fn main_snapshot_bytes(&self) -> usize {
+        let files = self.directory(Path::new(CLUSTER_DIRECTORY)).copy().files;
+        DataDirectory::on(Arc::new(files), || [0; 16]).expect("the directory is intact").manifest().meta.len()
+    }
+
     fn directory(&self, path: &Path) -> Directory {
         self.directories.borrow_mut().entry(path.to_owned()).or_default().clone()
     }
@@ -116,6 +147,9 @@ impl Disk {
 
 impl Volume for Disk {
     fn open(&self, path: &Path) -> Result<Arc<dyn Disc>, DiscError> {
+        if path.starts_with(GROUPS_DIRECTORY) {
+            block_during(&self.state.slow_loads);
+        }
         let Directory { files, is_locked, .. } = self.directory(path);
         if is_locked.swap(true, Relaxed) {
             return Err(DiscError::Locked(path.to_owned()));
@@ -260,6 +294,9 @@ impl DiscFile for OpenFile {
         let latency = self.state.latency();
         if self.is_log && !latency.is_zero() && fiber::is_running() {
             fiber::block_on(pin!(tokio::time::sleep(latency)));
+        }
+        if self.is_log {
+            block_during(&self.state.hangs);
         }
         self.state.syncs.fetch_add(1, Relaxed);
         self.file.sync()

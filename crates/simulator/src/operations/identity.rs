@@ -1,19 +1,23 @@
-//! Mistakes with a node's data directory, after which the node must rejoin as a new member.
+//! Mistakes with a node's data directory, after which the node rejoins as a new member unless that would lose rows.
 
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::membership::{can_lose_a_node, until_ready};
+use super::membership::{can_lose_a_node, is_told_to_forget, until_ready};
 use super::{Done, skipped};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, POLL};
 use crate::faults::Fault;
 use crate::node::CLUSTER_DIRECTORY;
 use crate::scenario::{Copies, Placement, PlannedFault, Target};
+use crate::timeline;
 
 /// How long a node runs between the copy of its directory and its restart from that copy.
 const COPY_AGE: Duration = Duration::from_secs(2);
+
+/// How long a node is refused before the operator notices that its volume is missing.
+const UNMOUNTED_FOR_MS: u64 = 8_000;
 
 /// Whether a starting node is certain to reach its former peers. If not, it cannot detect the mistake in time, and
 /// the guarantees do not apply.
@@ -66,5 +70,32 @@ pub(super) async fn revert(cluster: &Cluster, position: usize) -> Done {
     }
     until_ready(cluster, node).await;
     cluster.nodes[node].may_refuse.set(false);
+    Ok(())
+}
+
+/// A disk table whose only replica is on the volume must keep its rows.
+pub(super) async fn unmount(cluster: &Cluster, position: usize) -> Done {
+    if !can_lose_a_node(cluster) {
+        return skipped("the cluster is too small");
+    }
+    let node = cluster.member(position);
+    let state = &cluster.nodes[node];
+    cluster.coordinator.set(node);
+    let (volume, until_ms) = (cluster.unmount(node), timeline::now().ms + UNMOUNTED_FOR_MS);
+    while cluster.is_member(node) && !cluster.is_ready(node) {
+        sleep(POLL).await;
+        let is_noticed = timeline::now().ms > until_ms && !cluster.calm.is_fault_active();
+        if is_noticed && is_told_to_forget(cluster, node).await {
+            cluster.kill(node);
+            state.machine.disk.wipe();
+            state.machine.disk.restore(volume);
+            // The cluster may have admitted the empty node just now.
+            state.may_refuse.set(true);
+            break;
+        }
+    }
+    state.is_unmounted.set(false);
+    until_ready(cluster, node).await;
+    state.may_refuse.set(false);
     Ok(())
 }

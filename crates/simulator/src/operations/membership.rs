@@ -150,20 +150,27 @@ pub(crate) async fn replace(cluster: &Cluster, position: usize) -> Done {
     Ok(())
 }
 
+/// Whether a new node waits for the operator to give up its predecessor.
+pub(super) async fn is_told_to_forget(cluster: &Cluster, node: usize) -> bool {
+    let advice = format!("ctl forget {}", machine::name(node));
+    http::readiness(cluster, node).await.is_ok_and(|(_, cause)| cause.contains(&advice))
+}
+
 /// Follows the advice of new nodes that wait for the operator to give up their predecessors.
 pub(crate) async fn confirm_replacements(cluster: Rc<Cluster>) {
     for turn in 0.. {
         sleep(RETRY_AFTER).await;
         // Leave time for the failovers after which a node is admitted without help.
         let is_waiting = |node: &usize| {
-            !cluster.is_ready(*node) && cluster.nodes[*node].started_ms.get() + 5_000 < timeline::now().ms
+            !cluster.nodes[*node].is_unmounted.get()
+                && !cluster.is_ready(*node)
+                && cluster.nodes[*node].started_ms.get() + 5_000 < timeline::now().ms
         };
         for node in cluster.members().into_iter().filter(is_waiting) {
             let name = machine::name(node);
             let confirm = async {
-                let (_, advice) = http::readiness(&cluster, node).await?;
                 // A request that a fault delays could reach the cluster after the new node has joined.
-                if !advice.contains(&format!("ctl forget {name}")) || cluster.calm.is_fault_active() {
+                if !is_told_to_forget(&cluster, node).await || cluster.calm.is_fault_active() {
                     return Ok(());
                 }
                 let via = cluster.running_member(turn);

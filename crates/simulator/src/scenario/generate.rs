@@ -11,6 +11,7 @@ use super::{
     Trigger,
 };
 use crate::faults::Fault;
+use crate::invariants::continuity::GRACEFUL_KINDS;
 use crate::operations::{NodeOperation, Operation, Setting, TableOperation};
 use crate::workloads::Workload;
 
@@ -19,7 +20,7 @@ const POSITIONS: usize = 420;
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
-    /// operations and faults.
+    /// operations, most of them with faults.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         let random = &mut Random::from_state(seed);
@@ -31,12 +32,16 @@ impl Scenario {
         let nodes = if random.chance(2) { 12 } else { nodes };
         let mut scenario = Self::without_events(seed, nodes, random);
         let span_ms = random.pick(&[2_000, 8_000, 20_000]);
-        let kinds = some_of(Operation::KINDS, 5, random);
-        for _ in 0..random.within(0..=7) {
+        let is_graceful = random.chance(10);
+        let kinds = some_of(if is_graceful { GRACEFUL_KINDS } else { Operation::KINDS }, 5, random);
+        for _ in 0..random.within(u64::from(is_graceful)..=7) {
             let (kind, at_ms) = (random.pick(&kinds), random.below(span_ms));
             scenario.plan(kind, at_ms, random);
         }
         scenario.operations.sort_by_key(|planned| planned.at_ms);
+        if is_graceful {
+            return scenario;
+        }
         let kinds = some_of(Fault::KINDS, 4, random);
         for _ in 0..random.pick(&[1, 2, 2, 3, 3, 4, 6, 8]) {
             let fault = fault(random.pick(&kinds), random);
@@ -105,8 +110,16 @@ impl Scenario {
         let operation = (!self.operations.is_empty()).then(|| random.index(self.operations.len()));
         let trigger = match (random.below(100), operation, self.faults.last()) {
             // Shortly after the previous fault, and often on the same nodes.
-            (0..25, _, Some(previous)) => {
+            (0..35, _, Some(previous)) => {
                 let trigger = match previous.trigger {
+                    _ if random.chance(40) => {
+                        let most_ms = random.pick(&[100, 1_000, 4_000]);
+                        Trigger::Recovery {
+                            ends: 1 + random.index(self.faults.len()),
+                            after_ms: random.below(most_ms),
+                        }
+                    }
+                    Trigger::Recovery { ends, after_ms } => Trigger::Recovery { ends: ends + 1, after_ms },
                     Trigger::At(at_ms) | Trigger::Commit { at_ms, .. } => {
                         Trigger::At(at_ms + random.below(previous.for_ms + 1_000))
                     }
@@ -117,8 +130,8 @@ impl Scenario {
                 return (trigger, if random.chance(50) { previous.target.clone() } else { target(random) });
             }
             // Just before an operation, which then runs in a degraded cluster.
-            (25..45, Some(operation), _) => Trigger::At(self.operations[operation].at_ms.saturating_sub(300)),
-            (0..85, Some(operation), _) => {
+            (35..52, Some(operation), _) => Trigger::At(self.operations[operation].at_ms.saturating_sub(300)),
+            (0..88, Some(operation), _) => {
                 return (Trigger::Step { operation, step: step(random) }, target_in_operation(random));
             }
             _ => Trigger::At(random.below(span_ms)),
@@ -193,6 +206,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         start_together: random.chance(50),
         create_at_start: random.chance(30),
         start_on_old_version: false,
+        group_slots: random.pick(&[None, Some(1), Some(1)]),
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,
@@ -290,6 +304,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         NodeOperation::StopIfAllowed(first),
         NodeOperation::Wipe(first),
         NodeOperation::Revert(first),
+        NodeOperation::Unmount(first),
         NodeOperation::Backup,
     ];
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
@@ -332,6 +347,8 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
         Fault::SlowDisk { latency_ms: random.pick(&[50, 300, 2_000, 2_000]) },
         Fault::ClockJump { by_ms: random.pick(&[-3_600_000, -5_000, 5_000, 30_000, 3_600_000]) },
         Fault::WipedDisk,
+        Fault::HungDisk,
+        Fault::SlowStart,
     ];
     all.into_iter().find(|fault| fault.kind() == kind).expect("every kind of fault is listed here")
 }

@@ -113,6 +113,23 @@ impl Placement {
         }
     }
 
+    /// The kind of placement, for statistics.
+    pub(crate) fn class(&self) -> String {
+        let storage = match self.storage {
+            _ if self.is_eventual => "eventual",
+            Storage::Ram => "RAM",
+            _ => "disk",
+        };
+        let copies = match self.replicas(usize::MAX) {
+            _ if matches!(self.copies, Copies::Local(_)) => "local",
+            _ if self.copies == Copies::All => "all nodes",
+            0 | 1 => "one copy",
+            2 => "two copies",
+            _ => "three or more copies",
+        };
+        format!("{storage}, {copies}{}", if self.partitions.is_some() { ", partitioned" } else { "" })
+    }
+
     /// The `PARTITIONS` and `COPIES` options.
     pub(crate) fn layout(&self) -> String {
         let partitions = self.partitions.map(|count| format!("PARTITIONS {count} ")).unwrap_or_default();

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use crate::client::{Client, http};
 use crate::cluster::{Cluster, POLL};
+use crate::invariants::quorum_check;
 use crate::invariants::termination;
 use crate::timeline::note;
 
@@ -66,4 +67,16 @@ pub(super) async fn until(cluster: &Cluster, what: &str, holds: impl AsyncFn() -
 
 pub(super) async fn until_all_ready(cluster: &Cluster) {
     until(cluster, "the start of the nodes", async || cluster.are_all_ready()).await;
+}
+
+/// Fails unless a condition holds within some seconds.
+pub(super) async fn within(seconds: u64, cluster: &Cluster, what: &str, holds: impl AsyncFn() -> bool) {
+    let waited = tokio::time::timeout(Duration::from_secs(seconds), until(cluster, what, holds)).await;
+    assert!(waited.is_ok(), "{what} takes longer than {seconds} s");
+}
+
+/// Waits until `mnemon check quorum` passes.
+pub(super) async fn until_redundant(cluster: &Cluster) {
+    until_all_ready(cluster).await;
+    until(cluster, "`check quorum`", async || quorum_check::allows_a_failure(cluster, OBSERVER).await).await;
 }

@@ -55,6 +55,7 @@ fn smaller(scenario: &Scenario) -> Vec<Scenario> {
     add(&|to| to.settings.checkpoint_bytes = 64 << 20);
     add(&|to| to.settings.replace_after_s = 600);
     add(&|to| to.settings.create_at_start = false);
+    add(&|to| to.settings.group_slots = None);
     add(&|to| to.settings.start_on_old_version = false);
     all
 }

@@ -22,6 +22,7 @@ pub struct Summary {
     pub known: BTreeMap<&'static str, Vec<u64>>,
     /// How many operations and client calls succeeded, and how many were attempted, by kind.
     pub successes: BTreeMap<String, (u64, u64)>,
+    rows: BTreeMap<String, (usize, usize)>,
     overlaps: BTreeMap<(String, String), u64>,
 }
 
@@ -34,6 +35,10 @@ impl Summary {
         for (kind, (succeeded, attempted)) in &report.successes {
             let total = self.successes.entry(kind.clone()).or_default();
             *total = (total.0 + succeeded, total.1 + attempted);
+        }
+        for (class, (checked, excused)) in &report.rows {
+            let total = self.rows.entry(class.clone()).or_default();
+            *total = (total.0 + checked, total.1 + excused);
         }
         match known::explain(&scenario, &report) {
             Some(name) => self.known.entry(name).or_default().push(scenario.seed),
@@ -62,6 +67,10 @@ impl fmt::Display for Summary {
             if !Operation::KINDS.contains(&workload.as_str()) {
                 writeln!(f, "  {workload}: {succeeded} of {attempted}")?;
             }
+        }
+        writeln!(f, "Acknowledged rows:")?;
+        for (class, (checked, excused)) in &self.rows {
+            writeln!(f, "  {class}: {checked} checked, {excused} excused")?;
         }
         for (name, seeds) in &self.known {
             writeln!(f, "Known failure {name}: {} runs, such as seed {}", seeds.len(), seeds[0])?;

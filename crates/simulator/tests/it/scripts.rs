@@ -82,6 +82,52 @@ fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
 }
 
 #[test]
+fn a_node_with_a_hung_disk_is_unready_failed_over_and_can_be_stopped() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::HungDisks);
+}
+
+#[test]
+fn a_stopping_node_leaves_no_rows_of_other_tables_locked() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StoppingPrimary);
+}
+
+#[test]
+fn the_last_copy_of_a_ram_table_stops_only_after_another_has_its_rows() {
+    assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::StoppingLastCopy);
+}
+
+#[test]
+fn each_placement_meets_each_failure_as_the_manual_says() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::Guarantees);
+}
+
+#[test]
+fn a_node_that_returns_after_the_reuse_of_a_slot_serves_only_the_new_group() {
+    let mut scenario = Scenario { nodes: 4, ..Scenario::for_conformance() };
+    scenario.settings.group_slots = Some(1);
+    assert_passes(&scenario, Mode::ReusedSlot);
+}
+
+#[test]
+fn a_cluster_keeps_its_size_while_its_nodes_are_replaced_in_turn() {
+    let table = |name: &str, copies, storage| TableSpec {
+        name: name.to_owned(),
+        placement: Placement {
+            copies: Copies::Count(copies),
+            storage,
+            partitions: Some(4),
+            is_eventual: false,
+        },
+    };
+    let tables = vec![table("t1", 3, Storage::Disc), table("db2", 2, Storage::Ram)];
+    let mut scenario = Scenario { nodes: 3, tables, ..Scenario::for_conformance() };
+    scenario.settings.group_slots = Some(32);
+    scenario.settings.checkpoint_bytes = 4 << 10;
+    let report = assert_passes(&scenario, Mode::Turnover);
+    report.timeline.iter().filter(|line| line.contains("sizes")).for_each(|line| println!("{line}"));
+}
+
+#[test]
 fn a_frozen_backup_coordinator_delays_no_write_by_more_than_100_ms() {
     let table = |name: &str, nodes: &[usize], storage| TableSpec {
         name: name.to_owned(),

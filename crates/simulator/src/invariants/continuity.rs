@@ -1,0 +1,51 @@
+//! Without faults, a graceful restart or a change of the layout fails no request on the other nodes.
+
+use super::Invariant;
+use crate::client::Failure;
+use crate::cluster::Cluster;
+use crate::machine;
+use crate::scenario::{Placement, Storage};
+use crate::tables::Table;
+use crate::workloads::Workload;
+
+/// The kinds of operation that clients must not notice.
+pub(crate) const GRACEFUL_KINDS: &[&str] = &[
+    "place",
+    "partition",
+    "add-copy",
+    "drop-copy",
+    "move-copy",
+    "storage",
+    "join",
+    "leave",
+    "rolling-restart",
+];
+
+/// Checks a request that has failed on a node that was serving throughout.
+pub(crate) fn check(cluster: &Cluster, table: &Table, node: usize, workload: Workload, failure: &Failure) {
+    let scenario = &cluster.scenario;
+    let kinds = || scenario.operations.iter().map(|planned| planned.operation.kind());
+    let is_graceful = scenario.faults.is_empty()
+        && !scenario.settings.start_on_old_version
+        && kinds().all(|kind| GRACEFUL_KINDS.contains(&kind));
+    let has_restarts = kinds().any(|kind| kind == "rolling-restart");
+    let must_serve =
+        |table: &Table| table.is_served_by(node) && (!has_restarts || survives_restarts(cluster, table));
+    let is_covered =
+        if workload == Workload::Bank { cluster.tables.iter().all(must_serve) } else { must_serve(table) };
+    // Clients that compete for a row abort each other.
+    let is_conflict = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT");
+    if is_graceful && is_covered && !is_conflict {
+        let message = format!("{workload:?} via {} has failed: {failure}", machine::name(node));
+        Invariant::Continuity.violated(Some(table), message);
+    }
+}
+
+fn survives_restarts(cluster: &Cluster, table: &Table) -> bool {
+    let staying = cluster.members().into_iter().filter(|node| !cluster.nodes[*node].may_leave.get()).count();
+    let leaving = cluster.members().len() - staying;
+    let survives = |of: &Placement| {
+        of.replicas(staying) >= 2 + leaving || of.storage == Storage::Ram && of.partitions.is_some()
+    };
+    staying >= 3 && table.placements.borrow().iter().all(survives)
+}
