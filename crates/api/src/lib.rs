@@ -282,6 +282,9 @@ pub struct Node {
     /// As seen by the queried node: `up`, `down` (the machine responds but the node is not running) or
     /// `silent` (no response).
     pub state: String,
+    /// Whether it is running, but its disk has stopped completing syncs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stalled: bool,
     /// `leader`, `voter` or `follower`. A follower holds the replicated tables but does not vote.
     pub role: String,
     /// Whether it is the queried node.
@@ -289,6 +292,14 @@ pub struct Node {
     /// The command that starts it, without secrets. Empty if unknown.
     #[serde(default)]
     pub start: String,
+}
+
+impl Node {
+    /// Whether it can take part in a quorum.
+    #[must_use]
+    pub fn is_working(&self) -> bool {
+        self.state == "up" && !self.is_stalled
+    }
 }
 
 /// `GET /api/v1/splits`
@@ -401,7 +412,7 @@ impl Group {
 #[must_use]
 pub fn tolerates_a_failure(nodes: &[Node], groups: &[Group]) -> bool {
     let voters = nodes.iter().filter(|node| node.role != "follower");
-    let up = voters.clone().filter(|node| node.state == "up").count();
+    let up = voters.clone().filter(|node| node.is_working()).count();
     up > voters.count() / 2 + 1 && groups.iter().all(|group| group.spare().is_some_and(|spare| spare > 0))
 }
 

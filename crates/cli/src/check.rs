@@ -94,11 +94,11 @@ fn without(unready: &[NodeReport], mut nodes: Vec<Node>, mut groups: Vec<Group>)
 /// Returns whether the cluster can tolerate the failure of any one node, with an explanation.
 fn quorum(nodes: &[Node]) -> (bool, String) {
     let voters: Vec<&Node> = nodes.iter().filter(|node| node.role != "follower").collect();
-    let (voting, up) = (voters.len(), voters.iter().filter(|node| node.state == "up").count());
+    let (voting, up) = (voters.len(), voters.iter().filter(|node| node.is_working()).count());
     let need = voting / 2 + 1;
     let seen = format!("{up} of {voting} voting nodes are up, the quorum is {need}");
     let absent: Vec<&str> =
-        voters.iter().filter(|node| node.state != "up").map(|node| node.name.as_str()).collect();
+        voters.iter().filter(|node| !node.is_working()).map(|node| node.name.as_str()).collect();
     match voting {
         0 => (
             false,

@@ -22,7 +22,10 @@ pub(crate) fn run(settings: Settings) -> Result<(), CliError> {
     let relog = logging::start(settings.log.as_deref(), settings.log_format, &logs)?;
     // The node has its own threads for clients. This runtime only starts it, waits and stops it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(serve(settings, relog, logs))
+    let result = runtime.block_on(serve(settings, relog, logs));
+    // Dropping the runtime would wait for the threads that a stalled disk blocks.
+    std::mem::forget(runtime);
+    result
 }
 
 async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(), CliError> {

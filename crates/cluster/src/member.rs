@@ -26,9 +26,11 @@ mod hash_seed;
 mod hearing;
 mod introductions;
 mod joining;
+mod last_copies;
 mod leave_job;
 mod leaving;
 mod local_databases;
+mod losses;
 mod lost_quorum;
 mod membership;
 mod names;
@@ -54,12 +56,14 @@ mod relief;
 mod removed_nodes;
 mod replacement;
 mod replica_files;
+mod retirement;
 mod secrets;
 #[cfg(feature = "resp")]
 mod sentinel;
 mod service;
 mod sightings;
 mod splits;
+mod stalls;
 mod standing;
 mod statistics;
 mod status;
@@ -120,7 +124,10 @@ async fn hand_over(copy: &GroupCopy) {
     if now.leader != Some(own) {
         return;
     }
-    let is_there = |number: &u64| *number != own && copy.links.is_connected(*number);
+    let is_stalled = |number| {
+        copy.links.numbers().node_of(number).is_some_and(|node| copy.links.peers().stalled.has(node))
+    };
+    let is_there = |number: &u64| *number != own && copy.links.is_connected(*number) && !is_stalled(*number);
     if let Some(next) = now.voters.iter().copied().find(is_there) {
         member.hand_over(next);
         let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
@@ -243,6 +250,7 @@ impl Cluster {
             catalog: catalog.clone(),
             timing,
             replace_after: replace_after(&settings),
+            group_slots: settings.group_slots,
             founders: settings.expect.filter(|_| directory.membership().is_none()),
             started: tokio::time::Instant::now(),
             missing: watch::Sender::default(),
@@ -408,6 +416,7 @@ impl Cluster {
         }
         if *self.status.state.borrow() == State::In {
             self.status.controller.move_single_copy_partitions().await;
+            self.status.controller.outlast_last_copies().await;
             self.status.controller.announce_stop().await;
         }
         for copy in self.status.copies.all() {
@@ -415,13 +424,17 @@ impl Cluster {
         }
         if *self.status.state.borrow() == State::In {
             self.status.controller.give_up_votes().await;
+            self.status.controller.announce_closing().await;
         }
         self.status.controller.finish_forwarded().await;
     }
 
     /// Shuts down the cluster subsystem. The other members continue without this node.
     pub async fn shutdown(mut self) {
-        self.status.controller.flush_eventual().await;
+        self.catalog.finish_transactions().await;
+        if self.status.controller.flush_eventual().await {
+            self.status.controller.record_clean_stop().await;
+        }
         self.tasks.stop().await;
         self.status.controller.eventual_stopped().await;
         let copies = self.status.copies.clone();

@@ -82,6 +82,8 @@ pub struct ClusterSettings {
     pub replace_after: Option<Duration>,
     /// The highest format level that this node announces. `None` is the newest one.
     pub max_format_level: Option<u16>,
+    /// The number of groups after which slots are reused, if a test has lowered it.
+    pub group_slots: Option<u32>,
     /// How long busy RAM groups poll for the next message. `None` uses the default.
     pub busy_poll: Option<Duration>,
     /// The command that starts this node, shown to operators while it is down.

@@ -146,6 +146,10 @@ impl ClusterStatus {
         match *self {}
     }
 
+    pub async fn acknowledge_loss(&self, _subject: &str) -> Result<bool, Failure> {
+        match *self {}
+    }
+
     pub async fn start_leave(&self) -> Result<u64, Failure> {
         match *self {}
     }

@@ -52,6 +52,12 @@ impl FormatLevel {
     pub const COLLATIONS: Self = Self(18);
     /// Adds failover by demotion, and substitutes for absent nodes.
     pub const FAILOVER: Self = Self(18);
+    /// Adds the retirement of unused groups, and of the records of removed members.
+    pub const RETIREMENT: Self = Self(18);
+
+    /// Adds the record of lost data.
+    pub const LOSSES: Self = Self(18);
+
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);
 }

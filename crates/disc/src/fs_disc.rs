@@ -16,6 +16,7 @@ use rustix::io::{Errno, retry_on_intr};
 
 use crate::disc::{Disc, DiscFile};
 use crate::error::DiscError;
+use crate::sync_watch::SyncWatch;
 
 /// The file that is locked while the directory is in use.
 pub(crate) const LOCK_NAME: &str = "lock";
@@ -102,7 +103,7 @@ impl Disc for FsDisc {
         }
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         let made =
-            reserve(&file, len).and_then(|()| file.sync_all()).and_then(|()| self.directory.sync_all());
+            reserve(&file, len).and_then(|()| sync_all(&file)).and_then(|()| sync_all(&self.directory));
         match made {
             Ok(()) => Ok(Arc::new(FsFile(file))),
             Err(cause) => {
@@ -117,7 +118,7 @@ impl Disc for FsDisc {
         let path = self.at(name)?;
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        self.directory.sync_all()?;
+        sync_all(&self.directory)?;
         Ok(Arc::new(FsFile(file)))
     }
 
@@ -128,12 +129,12 @@ impl Disc for FsDisc {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.at(from)?, self.at(to)?)?;
-        self.directory.sync_all()
+        sync_all(&self.directory)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         fs::remove_file(self.at(name)?)?;
-        self.directory.sync_all()
+        sync_all(&self.directory)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -156,12 +157,19 @@ impl Disc for FsDisc {
     }
 }
 
+/// All syncs of this process.
+pub(crate) static SYNCS: SyncWatch = SyncWatch::new();
+
+fn sync_all(file: &File) -> io::Result<()> {
+    SYNCS.watch(|| file.sync_all())
+}
+
 /// Syncs the parent directory, so that a newly created directory survives a crash.
 fn sync_name(path: &Path, directory: &File) -> io::Result<()> {
     let path = path.canonicalize()?;
     let Some(above) = path.parent() else { return Ok(()) };
     match File::open(above) {
-        Ok(above) => above.sync_all(),
+        Ok(above) => sync_all(&above),
         // Opening the parent requires read permission, and we may have only execute permission. The entry may
         // still be new, so sync the whole file system.
         Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => sync_file_system(directory),
@@ -228,7 +236,7 @@ impl DiscFile for FsFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        SYNCS.watch(|| self.0.sync_data())
     }
 }
 

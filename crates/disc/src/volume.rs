@@ -8,10 +8,11 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::disc::{Disc, replace};
 use crate::error::DiscError;
-use crate::fs_disc::FsDisc;
+use crate::fs_disc::{FsDisc, SYNCS};
 use crate::rows::{LsmTrees, RowTrees};
 
 /// A tree of directories.
@@ -40,6 +41,15 @@ pub trait Volume {
     /// Whether a directory may exist. An I/O error does not prove that it is absent.
     fn exists(&self, directory: &Path) -> bool;
 
+    /// The names of the directories in a directory.
+    ///
+    /// # Errors
+    /// `NotFound` or any other operating system error.
+    fn list(&self, directory: &Path) -> io::Result<Vec<String>>;
+
+    /// How long syncs have been pending without any of them completing.
+    fn stalled_for(&self) -> Duration;
+
     /// Removes a directory and everything in it.
     ///
     /// # Errors
@@ -66,6 +76,13 @@ pub fn current() -> Rc<dyn Volume> {
 /// Replaces the file system for the calling thread, or restores it.
 pub fn set(simulated: Option<Rc<dyn Volume>>) {
     SIMULATED.set(simulated);
+}
+
+/// The reason why a node should not get requests, if its disk has stalled for longer than they wait by default.
+#[must_use]
+pub fn describe_stall() -> Option<String> {
+    let seconds = current().stalled_for().as_secs();
+    (seconds >= 6).then(|| format!("the disk has not completed a sync for {seconds} s; check the volume"))
 }
 
 /// Atomically and durably replaces a small file in a directory, which may be locked.
@@ -110,6 +127,21 @@ impl Volume for FileSystem {
 
     fn exists(&self, directory: &Path) -> bool {
         directory.try_exists().unwrap_or(true)
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                names.extend(entry.file_name().into_string().ok());
+            }
+        }
+        Ok(names)
+    }
+
+    fn stalled_for(&self) -> Duration {
+        SYNCS.stalled_for()
     }
 
     fn remove(&self, directory: &Path) -> io::Result<()> {

@@ -6,11 +6,12 @@
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use mnemon_store::group::MEMBER_TAGS;
 use serde::{Deserialize, Serialize};
 
 /// Width of the node field, which holds twice the node number. Odd values are reserved for derived
 /// timestamps; see `just_after`.
-const NODE_BITS: u32 = 11;
+const NODE_BITS: u32 = (2 * MEMBER_TAGS).ilog2();
 const NODE_MASK: u64 = (1 << NODE_BITS) - 1;
 const COUNT_BITS: u32 = 11;
 

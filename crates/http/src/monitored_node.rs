@@ -220,6 +220,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Deletes the cluster's record of the loss that a `data_lost` alarm has as its subject. Returns whether it had one.
+    fn acknowledge_loss(&self, _subject: String) -> ClusterFuture<bool> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// The network splits that it has seen.
     fn splits(&self) -> Vec<Split> {
         Vec::new()

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use mnemon_cluster::ClusterStatus;
+use mnemon_disc::volume;
 use mnemon_table::Catalog;
 use tokio::sync::watch;
 
@@ -46,6 +47,8 @@ impl Lifecycle {
         #[cfg(feature = "replication")]
         let cause =
             cause.or_else(|| self.cluster.as_ref().and_then(|of| of.failure().or_else(|| of.disc_failure())));
+        let is_alone_on_disc = self.cluster.is_none() && self.disc.strong_count() > 0;
+        let cause = cause.or_else(|| is_alone_on_disc.then(volume::describe_stall).flatten());
         let cause = cause.or_else(|| self.catalog.load_failure().map(|cause| cause.to_string()));
         cause.or_else(|| Some(format!("table {:?} is still loading", self.catalog.loading().first()?.table)))
     }

@@ -11,6 +11,7 @@ use mnemon_backup::Backups;
 use mnemon_channels::Channels;
 use mnemon_cluster::{Cluster, LocalNode};
 use mnemon_derive::ThreadSafe;
+use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_store::{Durability, StoreConfig};
@@ -271,13 +272,16 @@ impl Node {
 
     /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
     /// and stops HTTP last. Tables remain readable through existing handles.
+    ///
+    /// Returns early if the disk completes no sync for ten seconds. The shutdown then continues in the background.
     pub fn shutdown(self) -> Boxed<()> {
         self.shutdown_with(Box::pin(async {}))
     }
 
     /// Like [`shutdown`](Self::shutdown). Runs `cleanup` once the program's processes have stopped, while tables still work.
     pub fn shutdown_with(self, cleanup: Boxed<()>) -> Boxed<()> {
-        Box::pin(async {
+        let has_disc = self.base.disc.is_some();
+        let stop = async {
             self.stop_application().await;
             cleanup.await;
             self.base.processes.free_names().await;
@@ -285,7 +289,8 @@ impl Node {
                 cluster.hand_over().await;
             }
             self.stop_parts().await;
-        })
+        };
+        if has_disc { Box::pin(unless_disc_stalls(stop)) } else { Box::pin(stop) }
     }
 
     /// Like [`shutdown`](Self::shutdown), but hands no tables, leaderships or names over to other nodes.
@@ -324,6 +329,25 @@ impl Node {
         self.base.catalog.close_feed();
         self.channels.close();
         tracing::info!(name = self.name(), "node stopped");
+    }
+}
+
+/// Runs a shutdown, and waits for it unless the disk stalls.
+async fn unless_disc_stalls(shutdown: impl Future<Output = ()> + Send + 'static) {
+    const STALL_LIMIT: Duration = Duration::from_secs(10);
+    // It cannot be cancelled instead, because dropping a node waits for its log.
+    let mut task = tokio::spawn(shutdown);
+    loop {
+        match tokio::time::timeout(Duration::from_secs(1), &mut task).await {
+            Ok(Err(stopped)) if stopped.is_panic() => std::panic::resume_unwind(stopped.into_panic()),
+            Ok(_) => return,
+            Err(_) if volume::current().stalled_for() < STALL_LIMIT => {}
+            Err(_) => {
+                return tracing::error!(
+                    "the disk has stalled, so the node stops without closing its data directory"
+                );
+            }
+        }
     }
 }
 

@@ -311,6 +311,11 @@ impl MonitoredNode for NodeMonitor {
         })
     }
 
+    fn acknowledge_loss(&self, subject: String) -> ClusterFuture<bool> {
+        let Some(cluster) = self.cluster.clone() else { return Box::pin(std::future::ready(Ok(false))) };
+        Box::pin(async move { cluster.acknowledge_loss(&subject).await })
+    }
+
     fn start_leave(&self) -> ClusterFuture<u64> {
         let cluster = self.cluster.clone();
         Box::pin(async move { cluster.ok_or_else(no_cluster)?.start_leave().await })

@@ -80,8 +80,10 @@ impl SnapshotMeta {
         let sources: BTreeMap<u32, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.sources)).collect();
         bytes.extend(encode(&sources)?);
-        if self.machine.level >= FormatLevel::FAILOVER {
+        // Only the main group knows the level.
+        if self.machine.level >= FormatLevel::FAILOVER || self.machine.has_forgotten_members {
             bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
+            bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
         }
         Ok(bytes)
     }
@@ -119,6 +121,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     let mut withdrawn: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     let mut sources: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     let mut failovers: BTreeMap<u32, Failover> = take_or_default(&mut rest)?;
+    (machine.losses, machine.has_forgotten_members) = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
         placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();

@@ -12,6 +12,7 @@ use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 use crate::encoded_body::{EncodedBody, decode_write};
+use crate::losses::LossChange;
 use crate::names::NameChange;
 use crate::placement::GroupChange;
 
@@ -101,6 +102,10 @@ pub(crate) enum Body<'a> {
     },
     /// A step of a two-phase commit.
     Transaction(Step),
+    /// Changes the record of lost data.
+    Loss(LossChange),
+    /// Deletes the proposal numbers of removed members, whose proposals are ignored from then on.
+    ForgetRemoved,
 }
 
 /// A step of a job in the main group. Only append variants.

@@ -270,6 +270,7 @@ impl Member {
 
     /// Answers a follower's ReadIndex request without a quorum round. This member must hold the leader lease.
     pub(crate) fn answer_read(&mut self, request: Message) {
+        debug_assert!(self.is_leader(), "only the leader has the lease");
         let raft = &mut self.node.raft;
         if !raft.commit_to_current_term() {
             return;
@@ -348,6 +349,7 @@ impl Member {
 
     /// Marks all records up to `number`, which has `term`, as durable. Returns the messages held for them.
     pub(crate) fn persisted(&mut self, number: u64, term: u64) -> Vec<Message> {
+        debug_assert!(term >= self.persisted_term, "the durable term never decreases");
         self.persisted_term = term;
         self.node.on_persist_ready(number);
         let due = self.held.iter().take_while(|(record, _)| *record <= number).count();
@@ -356,6 +358,7 @@ impl Member {
 
     /// Marks all entries up to `index` as applied.
     pub(crate) fn applied(&mut self, index: u64) {
+        debug_assert!(index <= self.committed(), "only committed entries are applied");
         self.node.advance_apply_to(index);
     }
 
@@ -391,7 +394,18 @@ impl Member {
             log.reset(snapshot.clone());
             self.voters = snapshot.voters.clone();
         }
+        debug_assert!(
+            record.entries.first().is_none_or(|first| first.index > log.hard().commit),
+            "committed entries are never replaced"
+        );
         log.append(record.entries.iter().cloned());
+        debug_assert!(hard.term >= log.hard().term, "the term never decreases");
+        debug_assert!(hard.commit >= log.hard().commit, "the commit index never decreases");
+        debug_assert!(hard.commit <= log.last_entry().1, "committed entries are in the log");
+        debug_assert!(
+            hard.term > log.hard().term || [0, hard.vote].contains(&log.hard().vote),
+            "a member votes once per term"
+        );
         log.set_hard(hard);
         self.node.advance_append_async(ready);
         let mut messages = Vec::new();

@@ -4,15 +4,17 @@
 //! recorded that. A node that returns without its disk has a new ID and joins like any other node.
 
 mod proposing;
+mod retirement;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use mnemon_store::StoreError;
-use mnemon_store::group::EVENTUAL_GROUP;
+
 use serde::{Deserialize, Serialize};
 
+use self::retirement::SLOTS;
 use crate::failover::{Failover, Grant};
 use crate::group_storage::{GroupStorage, ReplicaStorage};
 use crate::members::{Member, Status};
@@ -142,12 +144,17 @@ pub(crate) enum GroupChange {
     ReleaseGrant { group: u32, grant: Grant, floor: (u64, u64) },
     /// Assigns a replica to another member, if the group is placed by count and still has the node `from`.
     Substitute { group: u32, from: u128, to: u128 },
+    /// Deletes a group that has no tables and no unfinished transactions.
+    Retire(u32),
+    /// Like `MakeWithStorage`, but returns to the first free slot after this many. Only tests use it.
+    MakeWithin { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage, slots: u32 },
 }
 
 /// All groups except the main group, by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Groups {
     pub(crate) placed: BTreeMap<u32, Placed>,
+    /// The number of the latest group.
     made: u32,
 }
 
@@ -155,7 +162,7 @@ impl Groups {
     /// Applies a change and returns the group's number.
     ///
     /// # Errors
-    /// `Exists` if the group numbers are exhausted or the nodes already have another group; `NoGroup`.
+    /// `Exists` if all slots are in use or the nodes already have another group; `NoGroup`.
     pub(crate) fn change(
         &mut self,
         change: GroupChange,
@@ -178,9 +185,17 @@ impl Groups {
                 self.reinstate(node, members);
                 Ok(0)
             }
-            GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC),
-            GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM),
-            GroupChange::MakeWithStorage { nodes, copies, storage } => self.make(nodes, copies, storage),
+            GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC, SLOTS),
+            GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM, SLOTS),
+            GroupChange::MakeWithStorage { nodes, copies, storage } => {
+                self.make(nodes, copies, storage, SLOTS)
+            }
+            GroupChange::MakeWithin { nodes, copies, storage, slots } => {
+                self.make(nodes, copies, storage, slots)
+            }
+            GroupChange::Retire(group) => {
+                self.placed.remove(&group).map(|_| group).ok_or(StoreError::NoGroup(group))
+            }
             GroupChange::SavedToDisc { group, node } => {
                 let placed = self.get_mut(group)?;
                 placed.storage.set(node, ReplicaStorage::Disc);
@@ -280,15 +295,14 @@ impl Groups {
         nodes: Vec<u128>,
         copies: Option<u16>,
         storage: GroupStorage,
+        slots: u32,
     ) -> Result<u32, StoreError> {
         if let Some(group) = self.group_of(&nodes, copies, &storage) {
             return Ok(group);
         }
-        if self.made + 1 >= EVENTUAL_GROUP {
-            let cause = format!("cannot create a replica group: the maximum number ({})", self.made);
-            return Err(StoreError::Exists(cause));
-        }
-        self.made += 1;
+        self.made = self.next_number(slots).ok_or_else(|| {
+            StoreError::Exists(format!("cannot create a replica group: the maximum number ({SLOTS})"))
+        })?;
         self.placed.insert(self.made, Placed { nodes, copies, storage, ..Placed::default() });
         Ok(self.made)
     }

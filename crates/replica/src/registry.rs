@@ -169,6 +169,10 @@ impl ReplicaRegistry {
             }
             _ => return false,
         }
+        debug_assert!(
+            self.replicas.iter().all(|(member, of)| self.member_on(of.node) == Some(*member)),
+            "a node has at most one replica of a group"
+        );
         self.choose_survivor(wanted);
         true
     }
@@ -192,6 +196,7 @@ impl ReplicaRegistry {
     }
 
     fn begin_generation(&mut self) {
+        debug_assert!(!self.is_recovering(), "a generation begins only when the last recovery has ended");
         self.generation += 1;
         (self.first, self.fenced_up_to) = (None, self.last_member);
     }

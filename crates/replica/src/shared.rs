@@ -1,7 +1,7 @@
 //! State shared between a replica's engine and its callers.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use mnemon_control::Jobs;
 use mnemon_derive::ThreadSafe;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::engine::Refusal;
 use crate::entry::Proposer;
 use crate::lease::Lease;
+use crate::losses::Losses;
 use crate::members::Status;
 use crate::names::Names;
 use crate::placement::Placed;
@@ -62,6 +63,9 @@ pub(crate) struct Shared {
     /// The unfinished transactions, each with the tables that cannot move until it ends.
     pub(crate) unfinished: Mutex<Vec<(Unfinished, TableIds)>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
+    pub(crate) losses: watch::Sender<Losses>,
+    /// See [`StateMachine::removed_proposers`].
+    pub(crate) removed_proposers: AtomicUsize,
     /// An incrementally updated copy of the state machine's names.
     pub(crate) names: watch::Sender<Names>,
     /// A copy of the state machine's jobs, updated by each entry that changes them.
@@ -98,6 +102,8 @@ impl Shared {
             write_locks: Mutex::default(),
             unfinished: Mutex::default(),
             groups: watch::Sender::default(),
+            losses: watch::Sender::default(),
+            removed_proposers: AtomicUsize::new(0),
             names: watch::Sender::default(),
             jobs: watch::Sender::default(),
             closed: watch::Sender::default(),
@@ -146,6 +152,8 @@ impl Shared {
         *self.write_locks.lock() = machine.write_locks();
         machine.transactions.list_unfinished(&mut self.unfinished.lock());
         note(&self.groups, &machine.groups.placed);
+        note(&self.losses, &machine.losses);
+        self.removed_proposers.store(machine.removed_proposers(), Ordering::Relaxed);
     }
 
     pub(crate) fn take_readers(&self) -> Vec<Reader> {

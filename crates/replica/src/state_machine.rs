@@ -6,6 +6,7 @@ mod jobs;
 mod lock_queue;
 mod lock_table;
 mod membership;
+mod proposers;
 mod recent_writes;
 mod transactions;
 
@@ -20,6 +21,7 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
+use crate::losses::Losses;
 use crate::members::Member;
 use crate::names::{Claims, Names};
 use crate::placement::{GroupChange, Groups};
@@ -27,6 +29,7 @@ use crate::proposals::{Answer, Proposals};
 use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
+use mnemon_store::group::GROUPS_MAX;
 use recent_writes::RecentWrites;
 use transactions::Transactions;
 
@@ -76,9 +79,15 @@ pub(crate) struct StateMachine {
     /// Main group only: the format level. Snapshots store it after the jobs.
     #[serde(skip)]
     pub(crate) level: FormatLevel,
-    /// The two-phase commits and their locks. Snapshots store them last.
+    /// The two-phase commits and their locks. Snapshots store them after the format level.
     #[serde(skip)]
     pub(crate) transactions: Transactions,
+    /// Main group only: the unacknowledged losses. Snapshots store them after the groups' failovers.
+    #[serde(skip)]
+    pub(crate) losses: Losses,
+    /// Whether `applied` may lack removed members. Snapshots store this last.
+    #[serde(skip)]
+    pub(crate) has_forgotten_members: bool,
 }
 
 /// A table that is reserved but not yet open.
@@ -122,16 +131,6 @@ impl StateMachine {
         let last_member = members.iter().map(|member| member.number).max().unwrap_or(0);
         let members = members.iter().map(|member| (member.number, member.clone())).collect();
         Self { members, last_member, group, ..Self::default() }
-    }
-
-    /// The number of the last applied proposal from the member's run with this start number, or 0.
-    pub(crate) fn last_proposal_number(&self, member: u64, start: u64) -> u64 {
-        self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
-    }
-
-    /// The start number and the number of the member's last applied proposal.
-    pub(crate) fn last_proposal(&self, member: u64) -> Option<(u64, u64)> {
-        self.applied.get(&member).copied()
     }
 
     /// Whether the table refuses plain writes.
@@ -210,6 +209,14 @@ impl StateMachine {
                             results.push((proposal.number, answer));
                         }
                         self.run_queued(to, index, own, results)?;
+                        debug_assert!(
+                            self.reserved.keys().all(|table| self.is_sealed(*table)),
+                            "a reserved table is writable"
+                        );
+                        debug_assert!(
+                            self.guards.fences.keys().all(|table| self.is_sealed(*table)),
+                            "a fenced table is writable"
+                        );
                     }
                 }
                 // A local disk error is not the result of a proposal.
@@ -239,19 +246,6 @@ impl StateMachine {
     /// Whether the voters know the current set of voters.
     pub(crate) fn has_confirmed_members(&self) -> bool {
         self.confirmed >= self.changed_at
-    }
-
-    /// Whether this is the proposer's next proposal. If so, marks it as applied.
-    fn is_next(&mut self, proposal: &ProposalHead) -> bool {
-        let last = self.applied.entry(proposal.proposer.member).or_default();
-        if last.0 < proposal.proposer.start {
-            *last = (proposal.proposer.start, 0);
-        }
-        let is_next = *last == (proposal.proposer.start, proposal.number.wrapping_sub(1));
-        if is_next {
-            last.1 = proposal.number;
-        }
-        is_next
     }
 
     fn apply_proposal(
@@ -302,6 +296,14 @@ impl StateMachine {
                 Answer::Failed(StoreError::NoQuorum("a node has just joined; retry".to_owned()))
             }
             Body::Nothing => Answer::Schema(Ok(())),
+            Body::Loss(change) => {
+                self.losses.apply(index, change);
+                Answer::Schema(Ok(()))
+            }
+            Body::ForgetRemoved => {
+                self.forget_removed();
+                Answer::Schema(Ok(()))
+            }
             Body::Group(change) => {
                 Answer::Group(self.update_groups(|groups, members| groups.change(change, members)))
             }
@@ -436,7 +438,9 @@ impl StateMachine {
     /// Allocates an unused table ID.
     fn next_table(&mut self, to: &Effects<'_>) -> TableId {
         loop {
-            let table = TableId::of_group(self.group, FIRST_AUTO_TABLE_NUMBER.wrapping_add(self.tables_made));
+            // Each generation of a slot starts elsewhere, so that the ID of a table in a retired group matches nothing.
+            let first = FIRST_AUTO_TABLE_NUMBER + self.group / GROUPS_MAX * 1_021;
+            let table = TableId::of_group(self.group, first.wrapping_add(self.tables_made));
             self.tables_made = self.tables_made.wrapping_add(1);
             if table.number() >= FIRST_AUTO_TABLE_NUMBER && to.store.copy(table).is_err() {
                 return table;

@@ -22,7 +22,8 @@ pub struct LogSummary {
     pub(crate) committed: (u64, u64),
     /// The term and index of the last entry of each term after `committed`.
     pub(crate) tail: Vec<(u64, u64)>,
-    pub(crate) voters: Vec<u64>,
+    /// The voters, as of its applied entries.
+    pub voters: Vec<u64>,
     /// The highest member ID that it knows.
     pub last_member: u64,
     /// Whether it sees a leader.

@@ -97,6 +97,7 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         .secret("the secret of a simulated cluster")
         .join(join)
         .max_format_level(level.0)
+        .group_slots(settings.group_slots)
         .default_durability(Durability::Commit)
         .checkpoint_bytes(settings.checkpoint_bytes)
         .replace_after(Duration::from_secs(settings.replace_after_s))

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::row::Row;
 
-/// A table's ID, which is unique on its node and never reused.
+/// A table's ID, which is unique on its node. A group repeats an ID only for a database, or after 2¹⁹ tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TableId(pub u32);
 

@@ -31,17 +31,28 @@ pub const FIRST_AUTO_TABLE_NUMBER: u32 = 1 << 8;
 /// The number of table IDs per group.
 const TABLES_PER_GROUP: u32 = 1 << 19;
 
-/// The maximum number of groups that a cluster can create.
+/// The number of slots for groups. A table's ID has room only for the slot of its group.
+///
+/// A group's number is `generation * GROUPS_MAX + slot`, and is never reused. Its slot is, once the group is retired.
 pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_PER_GROUP;
 
 /// The group number reserved for eventually consistent tables, which every node writes independently.
 pub const EVENTUAL_GROUP: u32 = GROUPS_MAX - 1;
 
+/// The number of members that the timestamp of an eventual write can tell apart, by their IDs modulo this number.
+pub const MEMBER_TAGS: u64 = 1 << 10;
+
+/// The slot of a group. The groups that exist at one time have different slots, except for eventual partitions.
+#[must_use]
+pub const fn slot_of(group: u32) -> u32 {
+    group % GROUPS_MAX
+}
+
 impl TableId {
     /// Returns the ID of a group's table with this number. Table numbers wrap around within a group.
     #[must_use]
     pub const fn of_group(group: u32, number: u32) -> Self {
-        Self(FIRST_SHARED_TABLE + group % GROUPS_MAX * TABLES_PER_GROUP + number % TABLES_PER_GROUP)
+        Self(FIRST_SHARED_TABLE + slot_of(group) * TABLES_PER_GROUP + number % TABLES_PER_GROUP)
     }
 
     /// Whether the table may be replicated.
@@ -51,10 +62,16 @@ impl TableId {
         self.0 >= FIRST_SHARED_TABLE
     }
 
-    /// Returns the table's replication group, or `None` for a local table.
+    /// Returns the [slot](slot_of) of the table's replication group, or `None` for a local table.
     #[must_use]
-    pub fn group(self) -> Option<u32> {
+    pub fn slot(self) -> Option<u32> {
         self.is_shared().then(|| (self.0 - FIRST_SHARED_TABLE) / TABLES_PER_GROUP)
+    }
+
+    /// Whether the table has the slot of this group.
+    #[must_use]
+    pub fn is_in(self, group: u32) -> bool {
+        self.slot() == Some(slot_of(group))
     }
 
     /// Returns the table's number within its node or group.

@@ -269,7 +269,8 @@ impl TableVersion {
     }
 
     /// This node's copy of the rows.
-    pub(crate) fn copy(&self) -> &TableReplica {
+    #[must_use]
+    pub fn copy(&self) -> &TableReplica {
         &self.copy
     }
 

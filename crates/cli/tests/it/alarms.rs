@@ -268,6 +268,9 @@ fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
         ("crates/http/src/alarms/measured.rs", "name: \""),
         ("crates/cluster/src/member/conditions.rs", "name: \""),
         ("crates/cluster/src/member/failover.rs", "name: \""),
+        ("crates/cluster/src/member/losses.rs", "name: \""),
+        ("crates/cluster/src/member/readiness.rs", "name: \""),
+        ("crates/cluster/src/member/stalls.rs", "name: \""),
         ("crates/node/src/node_monitor/application.rs", "name: \""),
         ("crates/node/src/node_monitor/checks.rs", "check(\""),
     ] {

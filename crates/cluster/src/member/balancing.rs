@@ -19,6 +19,7 @@ use mnemon_table::schema::{Consistency, Placement};
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
+use super::losses::{loss_of_memory, record_loss};
 use super::removed_nodes::vacate_removed_node;
 use super::service::{Request, encode};
 use planner::{Assignment, NodeState, Plan, Step};
@@ -126,7 +127,7 @@ impl GroupController {
         Some(match self.peers.absence(node) {
             None if self.is_leaving(node) => NodeState::Leaving,
             None if self.peers.stopping.has(node) => NodeState::Stopping,
-            None if self.peers.can_reach(node) => NodeState::Up,
+            None if self.peers.is_working(node) => NodeState::Up,
             Some(absence) if absence.since.elapsed() >= self.replace_after => return None,
             Some(absence) if absence.is_stopped() && absence.since.elapsed() >= ENDED_AFTER => {
                 NodeState::Ended
@@ -169,7 +170,7 @@ impl GroupController {
             if is_new_leader && self.may_have_lease(main, partition) {
                 return Err("its unreachable node may still serve it".to_owned());
             }
-            self.renew(partition, &step.nodes).await
+            self.renew(main, partition, &step.nodes).await
         } else {
             self.hand_on(partition, &step.nodes).await
         }
@@ -223,7 +224,10 @@ impl GroupController {
     }
 
     /// Recreates a partition, empty, after all of its nodes have stopped.
-    async fn renew(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
+    async fn renew(&self, main: &RaftReplica, partition: &str, nodes: &[u128]) -> Result<(), String> {
+        let of = self.catalog.whole_of(partition).and_then(|table| self.catalog.partitions_of(table));
+        let cause = loss_of_memory(of.map_or(1, |of| of.partition_layout.copies.into()));
+        record_loss(main, &self.catalog, cause, [partition.to_owned()]).await?;
         tracing::warn!(partition, "all nodes holding a RAM partition have stopped; recreating it empty");
         let placement = Placement::Nodes(self.copies.names_of(nodes));
         self.catalog.renew_partition(partition, placement).await.map_err(|cause| cause.to_string())

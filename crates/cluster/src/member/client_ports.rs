@@ -40,6 +40,7 @@ pub(super) async fn follow(peers: Weak<Peers>) {
                 };
             }
         }
+        peers.client_ports.others.lock().retain(|node, _| peers.members.number_of(*node).is_some());
         drop(peers);
         sleep(POLL_INTERVAL).await;
     }

@@ -6,6 +6,7 @@ use mnemon_api::{Alarm, Severity};
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
 
+use super::State;
 use super::eventual::EventualReplicas;
 use super::peers::Absence;
 use super::status::ClusterStatus;
@@ -30,6 +31,11 @@ impl ClusterStatus {
         alarms.extend(self.controller.outages.lock().iter().cloned());
         alarms.extend(self.controller.timeouts.lock().clone());
         alarms.extend(self.controller.last_copy_alarms());
+        alarms.extend(self.controller.stall_alarms());
+        alarms.extend(self.controller.loss_alarms());
+        if *self.state.borrow() == State::In {
+            alarms.extend(self.controller.missing_rows_alarm());
+        }
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),

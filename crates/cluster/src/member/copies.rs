@@ -19,6 +19,8 @@ const DIRECTORY: &str = "groups";
 /// The subdirectory of the cluster directory whose existence records that this node has requested its removal.
 const LEAVING: &str = "leaving";
 
+const RUNNING: &str = "running";
+
 /// This node's replicas of all groups, including the main group.
 pub(crate) struct Copies {
     /// The parent directory of all groups other than the main group.
@@ -65,6 +67,17 @@ impl Copies {
     /// after the leave command has failed or the node has restarted.
     pub(super) fn leave_marker(&self) -> PathBuf {
         self.place.with_file_name(LEAVING)
+    }
+
+    /// The path of the marker that exists from this node's start until the others have confirmed its eventual writes.
+    pub(super) fn running_marker(&self) -> PathBuf {
+        self.place.with_file_name(RUNNING)
+    }
+
+    /// The groups that have a directory. Blocks.
+    pub(super) fn stored_groups(&self) -> BTreeSet<u32> {
+        let names = volume::current().list(&self.place).unwrap_or_default();
+        names.iter().filter_map(|name| name.trim_end_matches(".ram").parse().ok()).collect()
     }
 
     /// Whether this node stores data for a group, even if the replica is not open.

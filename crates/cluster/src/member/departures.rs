@@ -1,5 +1,5 @@
-//! Nodes that have announced that they are stopping, or leaving without a job. A node repeats the announcement while
-//! it waits, so if it aborts, the announcement expires and the node receives partitions again.
+//! Nodes that have announced a state, such as that they are stopping. A node repeats the announcement while it holds, so
+//! if it aborts, the announcement expires and the node receives partitions again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,16 +8,19 @@ use mnemon_links::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long an announcement is valid.
-const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(30);
-
-/// The time of each node's latest announcement.
+/// The time of each node's latest announcement, which is valid for `TTL_S` seconds.
 #[derive(Default)]
-pub(super) struct Departures(Mutex<BTreeMap<NodeId, Instant>>);
+pub(super) struct Departures<const TTL_S: u64 = 30>(Mutex<BTreeMap<NodeId, Instant>>);
 
-impl Departures {
+impl<const TTL_S: u64> Departures<TTL_S> {
+    fn is_valid(at: &Instant) -> bool {
+        at.elapsed() < Duration::from_secs(TTL_S)
+    }
+
     pub(super) fn add(&self, node: NodeId) {
-        self.0.lock().insert(node, Instant::now());
+        let mut all = self.0.lock();
+        all.retain(|_, at| Self::is_valid(at));
+        all.insert(node, Instant::now());
     }
 
     /// Call when the node has stopped or restarted.
@@ -26,10 +29,10 @@ impl Departures {
     }
 
     pub(super) fn has(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_TTL)
+        self.0.lock().get(&node).is_some_and(Self::is_valid)
     }
 
     pub(super) fn is_any(&self) -> bool {
-        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_TTL)
+        self.0.lock().values().any(Self::is_valid)
     }
 }

@@ -161,9 +161,10 @@ impl GroupController {
     }
 
     /// Waits until the other nodes, including any that have just started and not yet replied, have this
-    /// node's last writes. Called during shutdown, after the clients have disconnected.
-    pub(super) async fn flush_eventual(&self) {
-        let Some(replicas) = self.peers.eventual.get() else { return };
+    /// node's last writes. Called during shutdown, after the clients have disconnected. Returns whether no row is
+    /// lost with this node.
+    pub(super) async fn flush_eventual(&self) -> bool {
+        let Some(replicas) = self.peers.eventual.get() else { return false };
         replicas.is_stopping.store(true, Ordering::SeqCst);
         // An embedding program may still hold table handles.
         replicas.everywhere.stop_writes();
@@ -200,6 +201,18 @@ impl GroupController {
             let members = self.copies.members();
             drop(timeout(CONFIRM_TIMEOUT, hand_over_after_removal(&self.peers, &members)).await);
         }
+        // A node that has stopped loads all rows when it starts. One that is cut off may never get these.
+        let is_exempt = |node: NodeId| self.peers.stopping.has(node) || self.peers.is_going(node);
+        let is_confirmed = |((group, _), own): (&(u32, u64), &LocalPartition)| {
+            let lagging = own.replica.lagging();
+            self.own_and_others(*group).1.iter().all(|of| !lagging.contains(&of.id) || is_exempt(of.node))
+        };
+        let mut lagging =
+            everywhere.lagging().into_iter().filter_map(|number| self.peers.members.node_of(number));
+        (!everywhere.is_used() || lagging.all(is_exempt))
+            && partitions.iter().all(is_confirmed)
+            && replicas.handing_over() == 0
+            && self.sole_eventual_replicas().await.is_empty()
     }
 
     /// Waits until this node has the rows of all running members whose clocks are not too far ahead.

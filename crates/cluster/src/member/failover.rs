@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use mnemon_api::Alarm;
 use mnemon_control::FormatLevel;
+use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::{Grant, Placed, RaftReplica, Status};
 use tokio::time::timeout;
@@ -19,6 +20,9 @@ use super::service::{Reply, Request, encode};
 const PEER_STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// How long two connected voters have to elect a leader.
 const ELECTION_WITHIN_MS: u64 = 2_000;
+
+/// A sync that takes longer than this may be the reason why they have not.
+const SYNC_WITHIN: Duration = Duration::from_secs(1);
 
 fn has_grants(main: &RaftReplica) -> bool {
     main.status().borrow().level >= FormatLevel::FAILOVER
@@ -46,7 +50,10 @@ impl GroupController {
         // A connected voter may be loading, or its disk may hang. An exclusion would discard its rows.
         let is_stuck = has_grants(main) && leaderless_ms >= ELECTION_WITHIN_MS;
         let is_gone = is_stuck || !copy.links.is_connected(other);
-        let is_able = !placed.excluded.contains(&own) && copy.member.allocation_failure().is_none();
+        // If this node's own disk hangs, its grant would block the other voter.
+        let is_stalled = copy.links.is_connected(other) && volume::current().stalled_for() >= SYNC_WITHIN;
+        let is_able =
+            !placed.excluded.contains(&own) && copy.member.allocation_failure().is_none() && !is_stalled;
         if !is_gone || !is_able || self.started.elapsed() < PEER_STARTUP_GRACE {
             return Ok(());
         }

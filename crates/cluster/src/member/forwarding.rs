@@ -36,8 +36,8 @@ impl Transport for ClusterTables {
     fn replicas(&self, group: u32) -> Vec<u128> {
         let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
         nodes.retain(|node| peers.can_reach(NodeId(*node)));
-        // Try stopping nodes last: if the connection closes during a request, its outcome is unknown.
-        nodes.sort_by_key(|node| peers.stopping.has(NodeId(*node)));
+        // If the connection closes or the node stalls during a request, its outcome is unknown.
+        nodes.sort_by_key(|node| (peers.stopping.has(NodeId(*node)), peers.is_avoided(NodeId(*node))));
         nodes
     }
 

@@ -1,7 +1,7 @@
 //! Reconciles local replicas with the placement: this node founds or joins the groups assigned to it, and
 //! leaves the others.
 //!
-//! Invariants: a replica is deleted only after other nodes have its data. A group is founded once, by its
+//! Invariants: a replica with tables is deleted only after other nodes have them. A group is founded once, by its
 //! first node.
 
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use mnemon_derive::ThreadSafe;
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, Member, Membership, Placed, RaftReplica, Status, Timing};
+use mnemon_store::group::slot_of;
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
@@ -45,6 +46,7 @@ pub(super) struct GroupController {
     pub(super) timing: Timing,
     /// How long a node may be absent before its partitions are reassigned.
     pub(super) replace_after: Duration,
+    pub(super) group_slots: Option<u32>,
     /// The number of nodes that start together, if this node has not been a member before.
     pub(super) founders: Option<usize>,
     /// When this node started.
@@ -67,12 +69,13 @@ impl GroupController {
     }
 
     /// Runs until dropped. Each group has its own worker, so a group that waits for its nodes blocks no other.
+    /// The next group in a slot waits for the worker of the last, because their tables have the same IDs.
     /// Killing this task does not interrupt a worker, whose steps are not safe to cancel.
     pub(super) async fn keep(self, main: Arc<RaftReplica>, workers: Arc<Workers>) {
         let mut groups = main.groups();
         loop {
             for group in groups.borrow_and_update().keys().copied() {
-                workers.ensure(group, || self.clone().reconcile_group(main.clone(), group));
+                workers.ensure(slot_of(group), || self.clone().reconcile_group(main.clone(), group));
             }
             tokio::select! {
                 biased;
@@ -107,7 +110,10 @@ impl GroupController {
                     self.reconcile_ram_learner(&main, group, placed).await.err()
                 }
                 Some(placed) => self.reconcile_disc_group(&main, group, placed).await.err(),
-                None => None,
+                None => match self.delete_retired(group).await {
+                    Ok(()) => return,
+                    Err(cause) => Some(cause),
+                },
             };
             failing_since = failure.as_ref().map(|_| failing_since.unwrap_or_else(Instant::now));
             if let Some(cause) = failure
@@ -147,7 +153,7 @@ impl GroupController {
 
     /// Whether the local replica sees a leader and the assigned members. On a node that is not assigned to
     /// the group, whether the local replica is gone.
-    fn is_settled(&self, group: u32, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
+    pub(super) fn is_settled(&self, group: u32, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
         let is_registered = placed.registry.member_on(self.peers.own().0).is_some();
         let Some(copy) = copy else {

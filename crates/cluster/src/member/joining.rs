@@ -263,6 +263,7 @@ impl Entering {
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
         catalog.add_group(member.clone());
+        let has_crashed = self.controller.record_start().await;
         // Cannot fail: a node enters its cluster only once.
         let _ = peers.eventual.set(EventualReplicas::new(
             catalog,
@@ -283,6 +284,9 @@ impl Entering {
         if let Err(cause) = member.free_earlier_names().await {
             tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
                  will be released later");
+        }
+        if has_crashed {
+            self.controller.record_crash(&member).await;
         }
         self.controller.caught_up(&member).await;
         self.controller.eventual_caught_up().await;

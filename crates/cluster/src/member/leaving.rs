@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
 use super::group_links::MAIN;
 use super::groups::GroupController;
+use super::losses::record_unconfirmed_writes;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::{ClusterStatus, State, announce, hand_over, membership};
@@ -295,6 +296,9 @@ impl ClusterStatus {
         let Some(main) = self.copies.get(MAIN) else {
             return Err(refused("NOQUORUM", "this node is stopping"));
         };
+        record_unconfirmed_writes(&member, &self.catalog)
+            .await
+            .map_err(|cause| unconfirmed_removal(name, &cause))?;
         match membership::remove(&main, found.number).await {
             Reply::Gone => Ok(()),
             Reply::Refused(cause) | Reply::Later(cause) => Err(unconfirmed_removal(name, &cause)),

@@ -12,6 +12,7 @@
 //!   applied late.
 
 use mnemon_links::NodeId;
+use mnemon_replica::LossCause;
 use mnemon_replica::{
     GroupStorage, LogSummary, Member, Placed, RaftReplica, RegistryChange, Status, Survivors,
 };
@@ -20,6 +21,7 @@ use mnemon_table::TableError;
 
 use super::group_links::GroupCopy;
 use super::groups::{CHECK_INTERVAL, GroupController};
+use super::losses::{has_every_write, record_loss};
 use super::survey::Holding;
 
 /// How long a replica must be leaderless before it asks the other nodes for their replicas.
@@ -47,7 +49,19 @@ impl GroupController {
             return Ok(());
         };
         let voter = self.as_member(own, self.peers.own().0).ok_or("this node is not in the cluster")?;
-        let others = logs_of(&holdings).iter().map(|log| log.member).filter(|other| *other != own).collect();
+        let logs = logs_of(&holdings);
+        let remains = |voter| logs.iter().any(|log| log.member == voter);
+        let is_complete = |log: &LogSummary| {
+            log.member == own
+                && !placed.excluded.contains(&own)
+                && placed.failover.is_current(own, log.last_entry())
+                && has_every_write(&log.voters, log.is_one_of_two, remains)
+        };
+        if !logs.iter().any(is_complete) {
+            record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
+                .await?;
+        }
+        let others = logs.iter().map(|log| log.member).filter(|other| *other != own).collect();
         let started = main.start_disc_generation(group, placed.registry.generation, &voter, others).await;
         if started.map_err(|cause| cause.to_string())? {
             let prepared = self.catalog.prepare_recovery(group, &*copy.member).await;
@@ -114,7 +128,7 @@ impl GroupController {
             return Ok(());
         }
         for table in self.catalog.missing_tables(copy.links.group(), &*copy.member).await? {
-            let lost_group = main.make_group(Vec::new(), None, GroupStorage::DISC).await?;
+            let lost_group = main.make_group(Vec::new(), None, GroupStorage::DISC, self.group_slots).await?;
             self.catalog.mark_lost(table, &*copy.member, lost_group).await?;
         }
         Ok(())

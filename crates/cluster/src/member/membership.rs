@@ -10,6 +10,7 @@ use mnemon_table::Catalog;
 
 use super::copies::Copies;
 use super::group_links::GroupCopy;
+use super::losses::record_unconfirmed_writes;
 use super::peers::Peers;
 use super::replacement::check_dispensable;
 use super::service::{Reply, Request, decode, encode};
@@ -56,6 +57,11 @@ pub(super) async fn admit(
         && let Err(advice) = check_dispensable(copy, copies, catalog, &node.name).await
     {
         return Reply::Later(advice);
+    }
+    if checked.is_some()
+        && let Err(cause) = record_unconfirmed_writes(&copy.member, catalog).await
+    {
+        return Reply::Later(cause);
     }
     let propose = |now: &Status| {
         let replaces = predecessor(now)?;

@@ -137,7 +137,7 @@ impl GroupController {
     fn whole_tables(&self, group: u32) -> Vec<String> {
         if group == MAIN {
             let is_in_main =
-                |name: &String| self.catalog.table(name).is_ok_and(|table| table.id().group() == Some(MAIN));
+                |name: &String| self.catalog.table(name).is_ok_and(|table| table.id().slot() == Some(MAIN));
             return self.catalog.shared_names().into_iter().filter(is_in_main).collect();
         }
         let tables = self.catalog.tables_of_group(group).into_iter();

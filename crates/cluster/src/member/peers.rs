@@ -1,6 +1,6 @@
 //! Tracks the reachability of the other nodes and relays pub/sub messages to them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -47,6 +47,9 @@ pub(super) const PROCESSES: u8 = 3;
 
 /// Startup grace period for a node that has never connected.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
+
+/// How long a stopping node may still appear connected after the first of its connections has closed.
+const CLOSES_WITHIN: Duration = Duration::from_millis(200);
 
 /// A pub/sub message from a client.
 #[derive(Serialize, Deserialize)]
@@ -100,8 +103,8 @@ pub(crate) struct Peers {
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
-    /// The absent nodes that had announced their shutdown.
-    shut_down: Mutex<BTreeSet<NodeId>>,
+    /// The absent nodes that had announced their shutdown, with the time at which their first connection closed.
+    shut_down: Mutex<BTreeMap<NodeId, Instant>>,
     runtime: Handle,
     /// Whether this node has caught up since startup. Until then it admits no new members.
     pub(super) has_joined: AtomicBool,
@@ -124,6 +127,10 @@ pub(crate) struct Peers {
     /// Each request forwarded by another node holds one permit while it runs.
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
+    /// The stopping nodes that are about to close their replicas.
+    pub(super) closing: Departures,
+    /// The nodes whose disks have stalled, now or in the last few seconds.
+    pub(super) stalled: Departures<6>,
     #[cfg(feature = "resp")]
     pub(super) client_ports: ClientPorts,
     pub(super) subscribers: Subscribers,
@@ -167,6 +174,8 @@ impl Peers {
             own_removal: watch::channel(()).0,
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
+            closing: Departures::default(),
+            stalled: Departures::default(),
             #[cfg(feature = "resp")]
             client_ports: ClientPorts::default(),
             subscribers: Subscribers::default(),
@@ -210,6 +219,23 @@ impl Peers {
                 Some(Reachability::Unused) => self.sightings.of(node) == NodeLiveness::Present,
                 Some(Reachability::Connecting | Reachability::Stopped | Reachability::Silent) | None => false,
             }
+    }
+
+    /// Whether a node can be reached, and its disk has not stalled.
+    pub(super) fn is_working(&self, node: NodeId) -> bool {
+        self.can_reach(node) && !self.stalled.has(node)
+    }
+
+    /// Whether work should go to other nodes if possible.
+    pub(super) fn is_avoided(&self, node: NodeId) -> bool {
+        self.stopping.has(node) || self.stalled.has(node) || self.shut_down.lock().contains_key(&node)
+    }
+
+    /// Whether a node is known to have stopped, or to be closing its replicas.
+    pub(super) fn is_going(&self, node: NodeId) -> bool {
+        let has_stopped =
+            self.absence(node).is_some_and(|of| of.is_stopped()) || self.shut_down.lock().contains_key(&node);
+        self.closing.has(node) || has_stopped && !self.can_reach(node)
     }
 
     /// Lets the processes of this node and of the others call each other.
@@ -308,7 +334,7 @@ impl Peers {
                     },
                 };
                 let has_shut_down =
-                    reason == Some(DownReason::Stopped) && self.shut_down.lock().contains(&node);
+                    reason == Some(DownReason::Stopped) && self.shut_down.lock().contains_key(&node);
                 Some((
                     node,
                     Absence {
@@ -320,7 +346,7 @@ impl Peers {
                 ))
             })
             .collect();
-        self.shut_down.lock().retain(|node| absent.contains_key(node));
+        self.shut_down.lock().retain(|node, at| absent.contains_key(node) || at.elapsed() < CLOSES_WITHIN);
         drop((absent, met));
         if !are_all_connected {
             self.broadcast_gossip(&news, &reached);
@@ -330,9 +356,11 @@ impl Peers {
     /// Records that a connection to a node has closed.
     pub(super) fn note_disconnection(&self, node: NodeId) {
         if self.stopping.has(node) {
-            self.shut_down.lock().insert(node);
+            self.shut_down.lock().insert(node, Instant::now());
         }
         self.stopping.remove(node);
+        self.closing.remove(node);
+        self.stalled.remove(node);
     }
 
     /// The members that were unreachable at the last check, by main group member ID.
@@ -367,6 +395,9 @@ impl Peers {
         for node in gone {
             self.links.forget(*node);
             self.sightings.forget(*node);
+            self.met.lock().remove(node);
+            self.starts.lock().remove(node);
+            self.user_digests.lock().remove(node);
         }
     }
 }

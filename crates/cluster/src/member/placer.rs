@@ -28,6 +28,9 @@ pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 /// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
 /// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
+/// How often a table chooses its group.
+const PLACEMENT_ATTEMPTS: usize = 3;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// This node's view of the groups that are placed on specific nodes.
@@ -51,6 +54,52 @@ impl ClusterTables {
         let main = self.controller.copies.get(MAIN).ok_or_else(loading)?;
         main.member.read().await?;
         Ok(main)
+    }
+
+    /// Finds or creates the group for a placement, and waits for its replicas.
+    async fn form_group(
+        &self,
+        table: &str,
+        placement: &Placement,
+        storage: Storage,
+    ) -> Result<GroupPlace, TableError> {
+        let (main, controller) = (self.current_main(table).await?.member, &self.controller);
+        let (mut placed, own) = (self.placed(), controller.peers.own().0);
+        placed.retain(|_, placed| placed.storage == GroupStorage::Uniform(replica_storage(storage)));
+        let (nodes, copies) = chosen(
+            placement,
+            &self.members(),
+            &placed,
+            |node| controller.peers.is_working(NodeId(node)),
+            own,
+        )?;
+        let storage = group_storage(placement, &nodes, storage);
+        let number = main.make_group(nodes.clone(), copies, storage.clone(), controller.group_slots).await?;
+        let check_exists =
+            || main.groups().borrow().get(&number).map(drop).ok_or(StoreError::NoGroup(number));
+        // A group that moves before its founding is recorded would be founded again, without its rows.
+        let mut groups = main.groups();
+        let is_founded =
+            |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_none_or(|placed| placed.is_founded);
+        if timeout(SETTLE_WITHIN, groups.wait_for(is_founded)).await.is_err() {
+            let cause =
+                "the first node in the table's placement does not respond; start it, or choose other nodes";
+            return Err(StoreError::NoQuorum(cause.to_owned()).into());
+        }
+        check_exists()?;
+        if !nodes.contains(&own) {
+            return Ok(GroupPlace { number, here: None });
+        }
+        let here = async {
+            let cause = "timed out waiting for the table's nodes to form a replica group; retry";
+            let copy =
+                wait_for_replicas(controller, number, &Placed { nodes, storage, ..Placed::default() }).await;
+            let replica = copy.ok_or_else(|| StoreError::NoQuorum(cause.to_owned()))?.member;
+            replica.read().await.map(|()| replica)
+        };
+        let here = here.await;
+        check_exists()?;
+        Ok(GroupPlace { number, here: Some(here?) })
     }
 
     /// The reachable nodes of a group, excluding this node.
@@ -146,7 +195,7 @@ async fn wait_for_replicas(controller: &GroupController, group: u32, placed: &Pl
                 .iter()
                 .all(|node| placed.is_settled(*node, &now) || !controller.peers.can_reach(NodeId(*node)))
         });
-        if is_settled || Instant::now() >= until {
+        if is_settled || Instant::now() >= until || controller.nodes_of(group).is_none() {
             return copy;
         }
         sleep(POLL_INTERVAL).await;
@@ -158,30 +207,14 @@ impl Placer for ClusterTables {
         let this = Self { controller: self.controller.clone() };
         let (table, placement) = (table.to_owned(), placement.clone());
         Box::pin(async move {
-            let (main, controller) = (this.current_main(&table).await?, &this.controller);
-            let (mut placed, own) = (this.placed(), controller.peers.own().0);
-            placed.retain(|_, placed| placed.storage == GroupStorage::Uniform(replica_storage(storage)));
-            let can_reach = |node| controller.peers.can_reach(NodeId(node));
-            let (nodes, copies) = chosen(&placement, &this.members(), &placed, can_reach, own)?;
-            let storage = group_storage(&placement, &nodes, storage);
-            let number = main.member.make_group(nodes.clone(), copies, storage.clone()).await?;
-            // A group that moves before its founding is recorded would be founded again, without its rows.
-            let mut groups = main.member.groups();
-            let is_founded =
-                |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_some_and(|placed| placed.is_founded);
-            if timeout(SETTLE_WITHIN, groups.wait_for(is_founded)).await.is_err() {
-                let cause = "the first node in the table's placement does not respond; start it, or choose other nodes";
-                return Err(StoreError::NoQuorum(cause.to_owned()).into());
+            let mut attempts = 1..PLACEMENT_ATTEMPTS;
+            loop {
+                match this.form_group(&table, &placement, storage).await {
+                    // An unused group was retired just after it had been chosen.
+                    Err(TableError::Store(StoreError::NoGroup(_))) if attempts.next().is_some() => {}
+                    formed => return formed,
+                }
             }
-            if !nodes.contains(&own) {
-                return Ok(GroupPlace { number, here: None });
-            }
-            let cause = "timed out waiting for the table's nodes to form a replica group; retry";
-            let copy =
-                wait_for_replicas(controller, number, &Placed { nodes, storage, ..Placed::default() }).await;
-            let copy = copy.ok_or_else(|| StoreError::NoQuorum(cause.to_owned()))?;
-            copy.member.read().await?;
-            Ok(GroupPlace { number, here: Some(copy.member) })
         })
     }
 
@@ -308,6 +341,14 @@ impl Placer for ClusterTables {
         self.controller.copies.all().iter().map(|copy| copy.links.group()).collect()
     }
 
+    fn group_in_slot(&self, slot: u32) -> Option<u32> {
+        self.controller.copies.get(MAIN)?.member.group_in_slot(slot)
+    }
+
+    fn is_stopping(&self, group: u32) -> bool {
+        self.controller.is_stopping(group)
+    }
+
     fn redundancy(&self, group: u32) -> Option<Redundancy> {
         let main = self.controller.copies.get(MAIN)?;
         if group == MAIN {
@@ -363,7 +404,7 @@ impl Placer for ClusterTables {
         let peers = &self.controller.peers;
         members.retain(|member| peers.can_reach(NodeId(member.node)));
         let (stopping, staying): (Vec<_>, Vec<_>) =
-            members.into_iter().partition(|member| peers.stopping.has(NodeId(member.node)));
+            members.into_iter().partition(|member| peers.is_avoided(NodeId(member.node)));
         let up = if staying.is_empty() { stopping } else { staying };
         up.into_iter().map(|member| member.name).collect()
     }

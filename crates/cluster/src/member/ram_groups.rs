@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
+use mnemon_replica::LossCause;
 use mnemon_replica::{
     GroupDirectory, Member, Membership, Placed, RaftReplica, RegistryChange, ReplicaPhase, ReplicaRegistry,
     Status,
@@ -17,6 +18,7 @@ use mnemon_store::{Group, Replica as _};
 use super::group_links::GroupCopy;
 use super::groups::GroupController;
 use super::joining::blocking;
+use super::losses::{has_every_write, loss_of_memory, record_loss};
 use super::membership::remove;
 use super::probe::ReplicaState;
 use super::service::Reply;
@@ -101,6 +103,12 @@ impl GroupController {
         let is_fenced = copy.member.status().borrow().is_fenced;
         if phase == ReplicaPhase::Active && is_fenced {
             let own = self.as_member(member, self.peers.own().0).ok_or("this node is not in the cluster")?;
+            let voters = copy.member.status().borrow().voters.clone();
+            let is_one_of_two = copy.member.voter_state().await.is_some_and(|state| state.is_one_of_two);
+            if !has_every_write(&voters, is_one_of_two, |voter| registry.replicas.contains_key(&voter)) {
+                record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
+                    .await?;
+            }
             self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
             tracing::warn!(
                 group,
@@ -164,6 +172,16 @@ impl GroupController {
             registry.active().filter_map(|(number, node)| self.as_member(number, node)).collect();
         let (cluster, (store, clock)) = (main.membership().cluster, self.new_store(group, placed));
         let is_founder = registry.first == Some(member);
+        let is_refounded = is_founder && (is_founded || registry.generation > 1);
+        if is_refounded {
+            record_loss(
+                main,
+                &self.catalog,
+                loss_of_memory(placed.nodes.len()),
+                self.catalog.tables_of_group(group),
+            )
+            .await?;
+        }
         let prepared = if is_founder {
             let first = self.as_member(member, own).ok_or("this node is not in the cluster")?;
             directory.found((cluster, group), member, &[first], &store)
@@ -173,7 +191,7 @@ impl GroupController {
         };
         prepared.map_err(|cause| cause.to_string())?;
         let replica = self.open(group, directory, (store, clock), true).await?;
-        if is_founder && (is_founded || registry.generation > 1) {
+        if is_refounded {
             tracing::warn!(group, "all replicas of a group of RAM tables were lost, so the tables are empty");
             return self.recreate_tables(group, replica).await;
         }
@@ -215,6 +233,16 @@ impl GroupController {
             }
         };
         if needs_recovery || is_unknown(main, group, last_member).await? {
+            // The recovery resets the failover, after which no replica can tell that it has missed one.
+            let own = copy.member.membership().member;
+            let has_lost_holder =
+                placed.failover.grant.is_some_and(|grant| registry.is_retired(grant.member));
+            if has_lost_holder
+                || registry.replicas.len() == 1 && !placed.failover.is_current(own, copy.member.last_entry())
+            {
+                record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
+                    .await?;
+            }
             let started = main.start_ram_recovery(group, registry.generation, last_member).await;
             return started.map(drop).map_err(|cause| cause.to_string());
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_api::Alarm;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::Replica as _;
@@ -16,7 +17,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::conditions::table_list;
 use super::groups::GroupController;
+use super::losses::whole_tables;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -58,6 +61,25 @@ impl GroupController {
         let count = self.missing.borrow().values().filter(|is_awaited| **is_awaited).count();
         (count > 0)
             .then(|| format!("the node is receiving tables from other nodes; replicas missing: {count}"))
+    }
+
+    /// The alarm for the tables that a ready node has stopped waiting for.
+    pub(super) fn missing_rows_alarm(&self) -> Option<Alarm> {
+        let mut groups = self.missing.borrow().clone();
+        groups.retain(|_, is_awaited| !*is_awaited);
+        let strong = groups.into_keys().flat_map(|group| self.catalog.tables_of_group(group));
+        let tables =
+            Vec::from_iter(whole_tables(&self.catalog, strong.chain(self.unloaded_eventual_tables())));
+        (!tables.is_empty()).then(|| Alarm {
+            name: "missing_rows".to_owned(),
+            subject: self.copies.names_of(&[self.peers.own().0]).concat(),
+            text: format!(
+                "this node serves without the current rows of {}, because no running node can send them",
+                table_list(&tables)
+            ),
+            cure: "Start or reconnect the other nodes of these tables.".to_owned(),
+            ..Alarm::default()
+        })
     }
 
     /// Tracks the replicas that [`Self::caught_up`] has listed until they are complete.

@@ -25,6 +25,13 @@ pub(super) struct FailedReplicas {
     replaced: Mutex<BTreeSet<u32>>,
 }
 
+impl FailedReplicas {
+    pub(super) fn forget(&self, group: u32) {
+        self.unusable.lock().remove(&group);
+        self.replaced.lock().remove(&group);
+    }
+}
+
 impl GroupController {
     /// Runs a blocking step of opening a replica, and records whether it has found damage.
     pub(super) async fn open_step<T: Send + 'static>(

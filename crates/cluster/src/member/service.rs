@@ -108,6 +108,10 @@ pub(super) enum Request {
     DemoteSender { group: u32 },
     /// Report whether any of these nodes has a connection to the receiver. Older versions reject this.
     Hears(Vec<u128>),
+    /// The sender is about to close a replica that its group needs. Older versions reject this.
+    Closing,
+    /// The sender's disk has stalled. Older versions reject this.
+    Stalled,
 }
 
 impl Request {
@@ -231,23 +235,14 @@ impl Handler for Service {
                 Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
                 Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
-                Some(Request::Overloaded) => {
-                    peers.overloaded.add(from.node);
-                    Reply::Taken
-                }
-                Some(Request::Leaving) => {
-                    peers.leaving.add(from.node);
-                    peers.publish_leaving(&from.name);
-                    Reply::Taken
-                }
-                Some(Request::LeaveStarted) => {
-                    peers.publish_leaving(&from.name);
-                    Reply::Taken
-                }
-                Some(Request::Stopping) => {
-                    peers.stopping.add(from.node);
-                    Reply::Taken
-                }
+                Some(
+                    news @ (Request::Overloaded
+                    | Request::Leaving
+                    | Request::LeaveStarted
+                    | Request::Stopping
+                    | Request::Closing
+                    | Request::Stalled),
+                ) => receive_announcement(&peers, &catalog, &from, &news).await,
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(&copies, group).await),
                 #[cfg(feature = "resp")]
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
@@ -301,6 +296,26 @@ impl Service {
             numbers.for_each(|(number, _)| what(&copy.member, number));
         }
     }
+}
+
+/// Records what another node has announced about itself.
+async fn receive_announcement(peers: &Peers, catalog: &Catalog, from: &Peer, news: &Request) -> Reply {
+    match news {
+        Request::Overloaded => peers.overloaded.add(from.node),
+        Request::Leaving => {
+            peers.leaving.add(from.node);
+            peers.publish_leaving(&from.name);
+        }
+        Request::LeaveStarted => peers.publish_leaving(&from.name),
+        Request::Stopping => peers.stopping.add(from.node),
+        Request::Closing => {
+            peers.closing.add(from.node);
+            catalog.finish_transactions().await;
+        }
+        Request::Stalled => peers.stalled.add(from.node),
+        _ => return unknown(),
+    }
+    Reply::Taken
 }
 
 fn unknown() -> Reply {

@@ -59,8 +59,11 @@ impl ClusterStatus {
         }
     }
 
-    /// Describes the first replica on this node that lacks disk space, if any.
+    /// Describes a stalled disk, or else the first replica on this node that lacks disk space.
     pub fn disc_failure(&self) -> Option<String> {
+        if let Some(stall) = self.controller.own_stall() {
+            return Some(stall);
+        }
         self.copies.all().iter().find_map(|copy| {
             let (group, cause) = (copy.links.group(), copy.member.allocation_failure()?);
             Some(format!(
@@ -89,6 +92,7 @@ impl ClusterStatus {
                 Some(_) => "down",
             }
             .to_owned(),
+            is_stalled: self.peers.stalled.has(NodeId(of.node)),
             role: match of.number {
                 number if status.leader == Some(number) => "leader",
                 number if status.voters.contains(&number) => "voter",
@@ -147,7 +151,7 @@ impl ClusterStatus {
             (Consistency::Strong, api::Group { tables, nodes, learners, sources, ..api::Group::default() })
         });
         let is_up =
-            |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
+            |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.is_working(node));
         // Each eventual partition is a group; those on the same nodes and in the same state are shown together.
         let mut eventual = BTreeMap::<(Vec<String>, Vec<String>), Vec<String>>::new();
         for group in self.catalog.eventual_partitions() {

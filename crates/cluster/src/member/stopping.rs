@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use mnemon_links::NodeId;
-use tokio::task::JoinSet;
+
+use futures_util::future::join_all;
+use mnemon_replica::{RaftReplica, VOTERS_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::eventual::EventualReplicas;
@@ -52,16 +54,49 @@ impl GroupController {
 
     /// Announces the shutdown to all reachable nodes and returns them.
     pub(super) async fn announce_stop(&self) -> Vec<NodeId> {
+        self.peers.stopping.add(self.peers.own());
+        self.announce(&Request::Stopping, ANNOUNCE_EVERY).await
+    }
+
+    /// Sends a request to all reachable nodes and returns them.
+    pub(super) async fn announce(&self, request: &Request, within: Duration) -> Vec<NodeId> {
         let peers = &self.peers;
         let others: Vec<NodeId> =
             peers.members.all().into_values().filter(|node| peers.can_reach(*node)).collect();
-        peers.stopping.add(peers.own());
-        let announce = |node: NodeId| {
-            let links = peers.links().clone();
-            async move { drop(links.call(node, encode(&Request::Stopping), ANNOUNCE_EVERY).await) }
-        };
-        others.iter().copied().map(announce).collect::<JoinSet<()>>().join_all().await;
+        join_all(Vec::from_iter(
+            others.iter().map(|node| peers.links().call(*node, encode(request), within)),
+        ))
+        .await;
         others
+    }
+
+    /// If a group needs this node, waits until all nodes have finished their transactions. Rows in other groups would
+    /// stay locked if this one stopped between the preparation and the decision.
+    pub(super) async fn announce_closing(&self) {
+        self.peers.closing.add(self.peers.own());
+        if self.copies.all().iter().any(|copy| self.is_stopping(copy.links.group())) {
+            self.announce(&Request::Closing, FORWARDED_WITHIN).await;
+        }
+    }
+
+    /// Whether a group cannot continue without the nodes that have stopped or are closing.
+    pub(super) fn is_stopping(&self, group: u32) -> bool {
+        let Some(main) = self.copies.get(MAIN).map(|copy| copy.member) else { return false };
+        let stays = |node: &u128| !self.peers.is_going(NodeId(*node));
+        if group == MAIN {
+            return !has_majority(&main, |node| stays(&node.0));
+        }
+        main.groups().borrow().get(&group).is_some_and(|placed| {
+            let voting = placed.voting_nodes();
+            // One of two voters continues alone, and a RAM group recovers from any replica.
+            let needed = if voting.len() <= 2 || placed.is_in_ram() {
+                1
+            } else {
+                voting.len().min(VOTERS_MAX) / 2 + 1
+            };
+            !voting.is_empty()
+                && voting.iter().chain(&placed.sources).filter(|node| stays(node)).count() < needed
+        })
     }
 
     /// Waits for running forwarded requests, then refuses new ones so that they go to another replica.
@@ -103,4 +138,11 @@ impl GroupController {
             }
         }
     }
+}
+
+/// Whether most voters of the main group meet a condition.
+pub(super) fn has_majority(main: &RaftReplica, counts: impl Fn(NodeId) -> bool) -> bool {
+    let now = main.status().borrow().clone();
+    let voters = now.members.iter().filter(|member| now.voters.contains(&member.number));
+    2 * voters.filter(|member| counts(NodeId(member.node))).count() > now.voters.len()
 }

@@ -46,6 +46,6 @@ impl GroupController {
     }
 
     fn can_take_replicas(&self, node: NodeId) -> bool {
-        self.peers.can_reach(node) && !self.is_leaving(node) && !self.peers.stopping.has(node)
+        self.peers.can_reach(node) && !self.is_leaving(node) && !self.peers.is_avoided(node)
     }
 }

@@ -42,6 +42,8 @@ impl Tasks {
             notice_removal(Arc::downgrade(&status.peers), status.member, status.state_sender)
         });
         tasks.add_for_member("groups", status, move |controller, main| controller.keep(main, groups.clone()));
+        tasks.add_for_member("retirement", status, GroupController::retire_unused);
+        tasks.add_for_member("stalls", status, |controller, _| controller.announce_stalls());
         tasks.add_for_member("eventual", status, GroupController::replicate_eventual);
         tasks.add_for_member("cleanup", status, |controller, _| clean_up(controller));
         tasks.add_for_member("transactions", status, |controller, _| {

@@ -74,10 +74,18 @@ async fn act(
     };
     let named = format!("{} {}", wanted.name, wanted.subject);
     audited.is(format!("{verb} the alarm {}", named.trim_end()));
+    // No condition of this alarm would ever end otherwise.
+    let was_recorded = match wanted.name.as_str() {
+        "data_lost" => match shared.node.acknowledge_loss(wanted.subject.clone()).await {
+            Ok(was_recorded) => was_recorded,
+            Err(failure) => return json(StatusCode::SERVICE_UNAVAILABLE, &failure),
+        },
+        _ => false,
+    };
     let (node, asked) = (shared.node, wanted.clone());
     let done = mnemon_platform::spawn_blocking(move || {
         let at_ms = node.catalog().now_ms();
-        node.alarm_log().is_some_and(|log| act(log, &asked, &caller.user, at_ms))
+        node.alarm_log().is_some_and(|log| act(log, &asked, &caller.user, at_ms)) || was_recorded
     });
     match done.await {
         Ok(true) => json(StatusCode::OK, &wanted),

@@ -98,6 +98,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Makes the cluster reuse the slots of retired groups after this many groups instead of 4,094. For tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_slots(mut self, slots: Option<u32>) -> Self {
+        self.cluster.group_slots = slots;
+        self
+    }
+
     /// How long replicated RAM tables under load poll for the next message before sleeping. Polling trades
     /// CPU time for lower wake-up latency. Zero disables it, and values are capped at 2 ms. Default: 200 µs.
     #[must_use]

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use mnemon_disc::volume;
 use mnemon_http::{Check, Weight};
 use mnemon_resp::Server;
 use mnemon_table::{TableDamage, TableLoading};
@@ -24,7 +25,9 @@ impl NodeMonitor {
             checks.push(check("resp", self.resp_failure(), Weight::Vital));
         }
         if let Some(disc) = &self.disc {
-            let failure = disc.failure().or_else(|| self.cluster.as_ref()?.disc_failure());
+            let failure = disc.failure().or_else(|| {
+                self.cluster.as_ref().map_or_else(volume::describe_stall, |cluster| cluster.disc_failure())
+            });
             checks.push(check("disc", failure, Weight::Ready));
         }
         checks.push(check("loading", self.loading(), Weight::Ready));

@@ -29,6 +29,7 @@ impl Engine {
                 if entry.context.is_empty() { &entry.data } else { &entry.context }.to_vec(),
             ));
             self.open_requested_snapshots(entry.index);
+            debug_assert!(last.is_none_or(|last| entry.index == last + 1), "entries are applied in order");
             last = Some(entry.index);
         }
         let Some(last) = last else { return Ok(()) };
@@ -121,6 +122,8 @@ impl Engine {
             let to = shared.effects(watcher.as_deref());
             let description = change.describe(&self.machine.members);
             self.machine.change_members(&to, &change)?;
+            self.peer_activity.retain(&self.machine.members);
+            self.accepted.retain(&self.machine.members);
             tracing::info!(group = self.group(), "{description}");
         }
         self.resume_recovery()?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mnemon_store::group::MEMBER_TAGS;
 use raft::eraftpb::EntryType;
 
 use super::Engine;
@@ -38,7 +39,7 @@ impl Engine {
                     return Ok(());
                 }
                 if !self.journal.is_in_ram() {
-                    member.number = self.machine.last_member + 1;
+                    member.number = self.next_member_id();
                 } else if member.number <= self.machine.last_member {
                     // The registry allocates the IDs of a RAM group, and a removed member never returns.
                     return Ok(());
@@ -54,6 +55,14 @@ impl Engine {
             other => other,
         };
         Ok(self.member.propose_change(&change)?)
+    }
+
+    /// The next unused ID. In the main group, no two members have the same tag in the timestamps of eventual writes.
+    fn next_member_id(&self) -> u64 {
+        let (machine, next) = (&self.machine, self.machine.last_member + 1);
+        let is_distinct =
+            |id: &u64| machine.members.keys().all(|other| other % MEMBER_TAGS != id % MEMBER_TAGS);
+        (next..next + MEMBER_TAGS).find(|id| machine.group > 0 || is_distinct(id)).unwrap_or(next)
     }
 
     /// Proposes a no-op that confirms the voters have seen the membership change at `changed_at`. Does not

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Engine;
 use crate::entry::{Body, encode};
 use crate::error::GroupError;
+use crate::members::Member;
 use crate::names::{NAME_RELEASE_TIMEOUT, NameChange};
 
 /// The local tick of each member's last message. Ticks that this member missed do not count as silence.
@@ -20,6 +21,11 @@ pub(super) struct PeerActivity {
 impl PeerActivity {
     pub(super) fn heard(&mut self, member: u64, tick: u64) {
         self.heard.insert(member, tick);
+    }
+
+    /// Forgets the members that have been removed.
+    pub(super) fn retain(&mut self, members: &BTreeMap<u64, Member>) {
+        self.heard.retain(|member, _| members.contains_key(member));
     }
 
     /// Ticks since the member's last message, counted at most from this leader's election. The previous

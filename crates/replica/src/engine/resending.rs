@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use super::Engine;
 use crate::entry::{Proposal, Proposer};
+use crate::members::Member;
 use crate::wire::{Inquiry, encode_inquiry, encode_resend};
 
 /// How long this member's oldest proposal may stay unanswered before each inquiry.
@@ -39,6 +40,11 @@ pub(super) struct Accepted {
 }
 
 impl Accepted {
+    /// Forgets the members that have been removed.
+    pub(super) fn retain(&mut self, members: &BTreeMap<u64, Member>) {
+        self.numbers.retain(|proposer, _| members.contains_key(&proposer.member));
+    }
+
     /// Must be called whenever a queued proposal is dropped.
     pub(super) fn clear(&mut self) {
         self.numbers.clear();

@@ -16,7 +16,9 @@ use crate::raft_replica::{RaftReplica, ended};
 use crate::registry::RegistryChange;
 
 /// Whether a conditional change has had an effect.
-async fn is_applied(answer: impl Future<Output = Result<u32, StoreError>>) -> Result<bool, StoreError> {
+pub(super) async fn is_applied(
+    answer: impl Future<Output = Result<u32, StoreError>>,
+) -> Result<bool, StoreError> {
     match answer.await {
         Ok(_) => Ok(true),
         Err(StoreError::Cancelled) => Ok(false),
@@ -32,6 +34,7 @@ impl RaftReplica {
     }
 
     /// Returns the number of the group on these nodes, creating it if necessary. See [`Placed`] for `copies`.
+    /// Tests set `slots`, so that slots are reused after that many groups.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`, or `Exists` if there are too many groups.
@@ -40,8 +43,11 @@ impl RaftReplica {
         nodes: Vec<u128>,
         copies: Option<u16>,
         storage: GroupStorage,
+        slots: Option<u32>,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        let slots = slots.filter(|_| self.status().borrow().level >= FormatLevel::RETIREMENT);
         self.propose_group_change(match storage {
+            storage if let Some(slots) = slots => GroupChange::MakeWithin { nodes, copies, storage, slots },
             GroupStorage::Uniform(ReplicaStorage::Ram) => GroupChange::MakeInRam { nodes, copies },
             GroupStorage::Uniform(ReplicaStorage::Disc) => GroupChange::Make { nodes, copies },
             storage => GroupChange::MakeWithStorage { nodes, copies, storage },
@@ -244,7 +250,7 @@ impl RaftReplica {
         self.propose_for_group(&Body::Group(change))
     }
 
-    fn propose_for_group(
+    pub(super) fn propose_for_group(
         &self,
         body: &Body<'_>,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {

@@ -15,11 +15,17 @@ impl Groups {
         members: &BTreeMap<u64, Member>,
         change: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let before = Vec::from_iter(self.placed.values().map(|placed| placed.nodes.clone()));
+        let before = Vec::from_iter(self.placed.iter().map(|(group, placed)| (*group, placed.nodes.clone())));
         let result = change(self);
-        // Groups are never deleted, and a new one has the highest number.
-        for (placed, before) in self.placed.values_mut().zip(before).filter(|(placed, _)| placed.is_founded) {
+        for (group, before) in before {
+            let Some(placed) = self.placed.get_mut(&group).filter(|placed| placed.is_founded) else {
+                continue;
+            };
             placed.update_sources(&before, |node| members.values().any(|member| member.node == node));
+            debug_assert!(
+                placed.nodes.iter().all(|node| !placed.sources.contains(node)),
+                "an assigned node is a source"
+            );
         }
         result
     }

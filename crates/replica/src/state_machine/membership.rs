@@ -1,9 +1,13 @@
 //! Applies membership changes, and releases what a former member has held.
 
+use std::collections::BTreeSet;
+
+use mnemon_control::FormatLevel;
 use mnemon_store::{SchemaChange, StoreError, TableId};
 
 use super::{Effects, StateMachine, WriteLock};
 use crate::entry::Proposer;
+use crate::losses::{LossCause, LossChange};
 use crate::members::MemberChange;
 use crate::placement::Groups;
 
@@ -58,6 +62,10 @@ impl StateMachine {
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;
+                if self.level >= FormatLevel::LOSSES {
+                    self.losses
+                        .apply(self.changed_at, LossChange::Record(LossCause::Recovery, BTreeSet::new()));
+                }
                 self.last_member = self.last_member.max(survivors.last_member);
                 self.members.entry(voter).or_insert_with(|| survivors.voter.clone());
                 let others = self.members.keys().copied().filter(|number| *number != voter);

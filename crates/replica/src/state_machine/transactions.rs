@@ -227,6 +227,10 @@ impl StateMachine {
         let claims = with_unique_tables(store, Claims::of(&commit));
         let tables = self.admit(id, &commit, &claims)?;
         store.dry_run(&commit)?;
+        debug_assert!(
+            primary != self.group || !self.transactions.decisions.contains_key(&id),
+            "a transaction is prepared before its decision"
+        );
         store.pending.insert(id, index, &claims);
         let prepared = Prepared { index, time_ms: self.time_ms, primary, tables, commit: encoded };
         self.transactions.hold(id, Holder { renewed_at: index, claims, prepared: Some(prepared) });
@@ -250,6 +254,7 @@ impl StateMachine {
         let applied = self.commit_with_receipt(store, &commit)?;
         self.recent_writes.record(&commit.ops, index);
         if !prepared.is_empty() {
+            debug_assert!(!self.transactions.decisions.contains_key(&id), "a transaction is decided once");
             self.transactions.decisions.insert(id, Decision { index, prepared, tables });
         }
         Ok(applied)

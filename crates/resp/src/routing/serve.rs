@@ -76,7 +76,7 @@ impl Host {
                 continue;
             };
             let tracked = call.request.map(|id| TrackedCall { id, table: table.id() });
-            if tracked.is_some_and(|tracked| tracked.table.group() != Some(*group)) {
+            if tracked.is_some_and(|tracked| !tracked.table.is_in(*group)) {
                 // The rows have just moved, and the sender would look for the receipt in the wrong group.
                 answers.push(Some(moved(call)));
                 continue;

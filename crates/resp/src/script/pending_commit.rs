@@ -47,7 +47,7 @@ impl PendingCommit {
             overlay: Overlay::default(),
             ops: Vec::new(),
             swapped: SmallVec::new(),
-            time: (database.id().group(), now_ms),
+            time: (database.id().slot(), now_ms),
             may_be_stale: false,
             out_of_reach: None,
             unavailable: None,
@@ -57,7 +57,7 @@ impl PendingCommit {
 
     /// The time by which a database's keys expire. After `SELECT`, it may be that of another group.
     fn now_ms(&mut self, database: &Table) -> u64 {
-        let group = database.id().group();
+        let group = database.id().slot();
         if group != self.time.0 {
             self.time = (group, database.now_ms());
         }

@@ -88,7 +88,7 @@ impl Session {
         if self.allows_stale_reads {
             return None;
         }
-        let (source, finished) = ((table.id().group(), table.may_have_moved()), &mut self.freshness.finished);
+        let (source, finished) = ((table.id().slot(), table.may_have_moved()), &mut self.freshness.finished);
         let index = match finished.iter().position(|(checked, _)| *checked == source) {
             Some(index) => index,
             None => match table.catch_up() {
@@ -119,7 +119,7 @@ impl Session {
         if behind.is_some() || !table.has_prepared_writes() || self.allows_stale_reads {
             return behind;
         }
-        let source = (table.id().group(), table.may_have_moved());
+        let source = (table.id().slot(), table.may_have_moved());
         let until = *self.freshness.prepared_until.entry(source).or_insert_with(|| table.last_prepared());
         let writers = table.writers_of(&keys(), until)?;
         self.freshness.lock_wait = Some(Ok(()));

@@ -1,7 +1,7 @@
 //! Without faults, a graceful restart or a change of the layout fails no request on the other nodes.
 
 use super::Invariant;
-use crate::client::Failure;
+use crate::client::{Failure, NOT_CONNECTED};
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::scenario::{Placement, Storage};
@@ -33,9 +33,9 @@ pub(crate) fn check(cluster: &Cluster, table: &Table, node: usize, workload: Wor
         |table: &Table| table.is_served_by(node) && (!has_restarts || survives_restarts(cluster, table));
     let is_covered =
         if workload == Workload::Bank { cluster.tables.iter().all(must_serve) } else { must_serve(table) };
-    // Clients that compete for a row abort each other.
-    let is_conflict = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT");
-    if is_graceful && is_covered && !is_conflict {
+    // Clients that compete for a row abort each other, and a client's connection may predate its node's restart.
+    let is_expected = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT" | NOT_CONNECTED);
+    if is_graceful && is_covered && !is_expected {
         let message = format!("{workload:?} via {} has failed: {failure}", machine::name(node));
         Invariant::Continuity.violated(Some(table), message);
     }

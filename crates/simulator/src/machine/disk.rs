@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_disc::DataDirectory;
 use mnemon_disc::rows::RowTrees;
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::volume::Volume;
+use mnemon_disc::{DataDirectory, SyncWatch};
 use mnemon_disc::{Disc, DiscError, DiscFile};
 
 use super::fiber;
@@ -42,6 +42,7 @@ pub(crate) struct State {
     pub(crate) slow_loads: AtomicI32,
     /// Whether a write of the current process has failed for lack of space.
     has_refused_write: AtomicBool,
+    pending_syncs: SyncWatch,
     /// The number of completed syncs.
     pub(crate) syncs: AtomicU64,
 }
@@ -94,8 +95,9 @@ impl Disk {
         self.state.latency()
     }
 
-    /// Releases the locks of a process that has ended.
+    /// Releases the locks of a process that has ended, and forgets its syncs.
     pub(super) fn unlock_all(&self) {
+        self.state.pending_syncs.reset();
         self.directories.borrow_mut().values_mut().for_each(|directory| directory.is_locked = Arc::default());
     }
 
@@ -178,6 +180,15 @@ impl Volume for Disk {
 
     fn exists(&self, path: &Path) -> bool {
         self.directories.borrow().keys().any(|known| known.starts_with(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        let name = |known: &PathBuf| Some(known.strip_prefix(path).ok()?.iter().next()?.to_str()?.to_owned());
+        Ok(Vec::from_iter(BTreeSet::from_iter(self.directories.borrow().keys().filter_map(name))))
+    }
+
+    fn stalled_for(&self) -> Duration {
+        self.state.pending_syncs.stalled_for()
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -291,12 +302,14 @@ impl DiscFile for OpenFile {
 
     fn sync(&self) -> io::Result<()> {
         // Other files are synced under locks, where a simulated thread must not wait.
-        let latency = self.state.latency();
-        if self.is_log && !latency.is_zero() && fiber::is_running() {
-            fiber::block_on(pin!(tokio::time::sleep(latency)));
-        }
-        if self.is_log {
-            block_during(&self.state.hangs);
+        if self.is_log && fiber::is_running() {
+            self.state.pending_syncs.watch(|| {
+                let latency = self.state.latency();
+                if !latency.is_zero() {
+                    fiber::block_on(pin!(tokio::time::sleep(latency)));
+                }
+                block_during(&self.state.hangs);
+            });
         }
         self.state.syncs.fetch_add(1, Relaxed);
         self.file.sync()

@@ -12,7 +12,7 @@ use mnemon_http::api::Alarms;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::steps::{OBSERVER, create_filled, retry, rows, until_all_ready, until_redundant, within};
+use super::steps::{OBSERVER, create_filled, retry, rows, until_all_ready, within};
 use crate::client::http;
 use crate::cluster::Cluster;
 use crate::faults::Fault;
@@ -55,7 +55,8 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
             Cell { rows: create_filled(cluster, &table, options).await, table, claim: line[column] }
         }));
         let cells = cells.await;
-        until_redundant(cluster).await;
+        // A node that has just started takes over no table.
+        sleep(Duration::from_secs(6)).await;
         fail(cluster, failure, &cells).await;
         until_all_ready(cluster).await;
         join_all(cells.iter().map(|cell| check_afterwards(cluster, cell))).await;

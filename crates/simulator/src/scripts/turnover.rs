@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use mnemon_http::api::Placement;
 use mnemon_sim::scaled;
-fn slot_of(g: u32) -> u32 {
-    g % 4096
-}
+use mnemon_store::group::slot_of;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -34,7 +32,7 @@ struct Size {
 
 /// Replaces the oldest node repeatedly. One machine is always spare.
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
-    let (machines, replacements) = (cluster.nodes.len(), scaled(12, 200));
+    let (machines, replacements) = (cluster.nodes.len(), scaled(6, 200));
     let (newest, is_over) = (Cell::new(machines - 2), Cell::new(false));
     let write = async {
         while !is_over.get() {

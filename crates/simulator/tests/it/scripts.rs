@@ -88,7 +88,12 @@ fn a_node_with_a_hung_disk_is_unready_failed_over_and_can_be_stopped() {
 
 #[test]
 fn a_stopping_node_leaves_no_rows_of_other_tables_locked() {
-    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StoppingPrimary);
+    // The stop must fall between a preparation and its decision.
+    for seed in 1..=3 {
+        let mut scenario = Scenario { seed, nodes: 3, ..Scenario::for_conformance() };
+        scenario.settings.max_latency_ms = 10;
+        assert_passes(&scenario, Mode::StoppingPrimary);
+    }
 }
 
 #[test]
@@ -121,7 +126,7 @@ fn a_cluster_keeps_its_size_while_its_nodes_are_replaced_in_turn() {
     };
     let tables = vec![table("t1", 3, Storage::Disc), table("db2", 2, Storage::Ram)];
     let mut scenario = Scenario { nodes: 3, tables, ..Scenario::for_conformance() };
-    scenario.settings.group_slots = Some(32);
+    scenario.settings.group_slots = Some(20);
     scenario.settings.checkpoint_bytes = 4 << 10;
     let report = assert_passes(&scenario, Mode::Turnover);
     report.timeline.iter().filter(|line| line.contains("sizes")).for_each(|line| println!("{line}"));

@@ -108,6 +108,10 @@ impl Catalog {
         names: &[String],
         own_reservation: Option<TableId>,
     ) -> Result<(), TableError> {
+        debug_assert!(
+            group.store().copies().iter().all(|copy| copy.id().is_in(number)),
+            "a table is in another group's store"
+        );
         // A table is created only after its placeholder is reserved. The read of the main group below
         // therefore sees the placeholder of every table that exists at log position `as_of`. Newer tables are
         // not dropped.

@@ -33,7 +33,7 @@ impl Catalog {
         };
         self.note_partitions(&name, None);
         if let Some(table) = self.tables.load().get(&name).filter(|table| table.is_shared()).cloned() {
-            if table.id().group() == Some(EVENTUAL_GROUP) {
+            if table.id().slot() == Some(EVENTUAL_GROUP) {
                 // This deletes only the replica on this node.
                 drop(table.replica().change_schema(&SchemaChange::Drop { table: table.id() }));
             }

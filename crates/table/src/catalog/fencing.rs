@@ -51,7 +51,7 @@ impl Catalog {
         purpose: FencePurpose,
     ) -> Result<MoveFence, TableError> {
         let placeholder = self.placeholder_named(name);
-        let in_main = || self.table(name).ok().map(|table| table.id()).filter(|id| id.group() == Some(MAIN));
+        let in_main = || self.table(name).ok().map(|table| table.id()).filter(|id| id.slot() == Some(MAIN));
         let fenced = placeholder.or_else(in_main).ok_or_else(|| TableError::Transforming(name.to_owned()))?;
         let deciding = MoveFence::set(self.main_group(name)?, fenced, name.to_owned(), id).await?;
         if placeholder.is_some() {

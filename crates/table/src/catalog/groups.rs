@@ -203,7 +203,7 @@ impl Catalog {
         // A handle has the ID of its placeholder once its rows have left. Rows written there would be lost.
         let is_placeholder =
             |table: &TableId| group.store().copy(*table).is_ok_and(|copy| copy.is_placeholder());
-        if shared.group() == Some(MAIN)
+        if shared.slot() == Some(MAIN)
             && let Some(placeholder) = tables.clone().find(is_placeholder)
         {
             return Err(StoreError::WriteLocked(placeholder));
@@ -355,7 +355,7 @@ impl TableVersion {
     /// knows for certain; the table's own group sees only the write lock that starts a move.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
-        self.copy().is_write_locked() && self.id().group().is_some_and(|group| group != MAIN)
+        self.copy().is_write_locked() && self.id().slot().is_some_and(|group| group != MAIN)
     }
 
     /// Like `caught_up`, but completes synchronously if no other node has to be contacted.

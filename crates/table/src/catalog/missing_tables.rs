@@ -15,6 +15,7 @@ use super::reservation::{Claim, Replaces};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::row_transfer::random_number;
+use crate::schema::Placement;
 use crate::schema::Schema;
 
 /// A table whose placeholder names a group that lacks it.
@@ -91,6 +92,10 @@ impl Catalog {
                 .map_err(|cause| TableError::BadSchema(cause.to_string()))?;
             let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: None };
             let mut lost = self.reserve_place(&Located::new(&schema, lost_group), claim).await?;
+            // The reservation keeps the group from being retired, but that may have happened already.
+            if !self.placer(&table.name)?.has_placement(lost_group, &Placement::Nodes(Vec::new())) {
+                return Err(TableError::Transforming(table.name));
+            }
             let mut fence =
                 MoveFence::set(main, table.placeholder, table.name.clone(), random_number()).await?;
             // The fence proves that the placeholder still exists.

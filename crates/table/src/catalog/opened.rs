@@ -31,6 +31,10 @@ impl Places {
 
     /// Sets or removes the placeholder of a name. If the table has moved, marks its old rows as dropped.
     pub(super) fn set_placeholder(&mut self, name: &str, new: Option<Placeholder>) {
+        debug_assert!(
+            new.is_none_or(|new| new.group != MAIN),
+            "a table of the main group has no placeholder"
+        );
         // When an old move is replayed, the group may already hold newer rows under this name.
         if let Some(old) = self.placeholders.get(name).map(|old| old.group)
             && new.is_none_or(|new| new.group != old)
@@ -85,7 +89,10 @@ impl Catalog {
 
     /// Records a table that has opened in a data group. Returns whether its placeholder refers to it.
     pub(super) fn note_opened(&self, name: &str, id: TableId, placeholder: Option<TableId>) -> bool {
-        let (mut places, group) = (self.places.lock(), id.group().unwrap_or(MAIN));
+        // The placement may already list the next group in this slot, but this node has only one replica in it.
+        let here =
+            self.router.placer().and_then(|of| of.groups_here().into_iter().find(|group| id.is_in(*group)));
+        let (mut places, group) = (self.places.lock(), here.or(id.slot()).unwrap_or(MAIN));
         places.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
         places.referenced_table(group, name).is_some()
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
+use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{Group, GuardedChange, SchemaChange, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
@@ -161,7 +161,7 @@ impl Catalog {
         let groups = self.groups.load();
         let is_leaving = self.places.lock().leaving.contains_key(&group);
         table.filter(|_| !is_leaving).is_some_and(|table| {
-            table.id().group() == Some(group % GROUPS_MAX)
+            table.id().is_in(group)
                 && !table.is_dropped()
                 && groups.iter().any(|group| std::ptr::eq(group.store(), table.store()))
         })
@@ -218,8 +218,8 @@ impl Catalog {
     /// Stores a RAM table's schema in its placeholder, so that it survives the loss of all replicas.
     pub(super) async fn remember_schema(&self, table: &TableVersion) -> Result<(), TableError> {
         let schema = table.schema().clone();
-        let placeholder = self.placeholder_of(table).filter(|_| schema.storage() == Storage::Ram);
-        let Some((placeholder, group)) = placeholder.zip(table.id().group()) else { return Ok(()) };
+        let placeholder = self.place_of(table).filter(|_| schema.storage() == Storage::Ram);
+        let Some(Placeholder { id: placeholder, group }) = placeholder else { return Ok(()) };
         let definition = Located::new(&*schema, group).to_bytes()?;
         let main = self.main_group(schema.name())?;
         let defined = main.change_schema(&SchemaChange::Define { table: placeholder, definition }).await;
@@ -364,8 +364,15 @@ impl Catalog {
     /// The placeholder that points to the group holding this table version. `None` if the table has moved
     /// since, or has no placeholder.
     pub(super) fn placeholder_of(&self, table: &TableVersion) -> Option<TableId> {
+        Some(self.place_of(table)?.id)
+    }
+
+    fn place_of(&self, table: &TableVersion) -> Option<Placeholder> {
         let placeholder = self.places.lock().placeholders.get(&table.name()).copied()?;
-        (Some(placeholder.group) == table.id().group()).then_some(placeholder.id)
+        // An eventual partition has the slot of all eventual tables, but its placeholder holds more than a schema.
+        let is_in_group =
+            table.id().is_in(placeholder.group) && self.eventual_partition(placeholder.group).is_none();
+        is_in_group.then_some(placeholder)
     }
 
     /// Whether this node is about to remove its replica of any group.

@@ -6,8 +6,11 @@ use std::sync::Arc;
 
 use mnemon_control::{AttemptId, FormatLevel, JobLog};
 use mnemon_store::Group;
+use mnemon_store::TableId;
+use mnemon_store::group::EVENTUAL_GROUP;
 
 use super::Catalog;
+use super::placeholders::MAIN;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 
@@ -48,6 +51,12 @@ pub trait Placer: Send + Sync {
     /// The numbers of the Raft groups that have a replica on this node.
     fn groups_here(&self) -> Vec<u32>;
 
+    /// The number of the Raft group that has this slot now.
+    fn group_in_slot(&self, slot: u32) -> Option<u32>;
+
+    /// Whether a Raft group has no quorum without the nodes that have stopped, or are about to.
+    fn is_stopping(&self, group: u32) -> bool;
+
     /// How a Raft group is stored. A group that is lost or unknown has no nodes. `None` if this node is stopping.
     fn redundancy(&self, group: u32) -> Option<Redundancy>;
 
@@ -72,7 +81,7 @@ pub trait Placer: Send + Sync {
     /// The name of this node.
     fn own_name(&self) -> String;
 
-    /// The names of the reachable nodes. Stopping nodes are included only if there are no others.
+    /// The names of the reachable nodes. Stopping and stalled nodes are included only if there are no others.
     fn nodes_up(&self) -> Vec<String>;
 
     /// Whether a node is known to have stopped. An unreachable node does not count, because it may
@@ -109,6 +118,18 @@ pub struct GroupPlace {
 }
 
 impl Catalog {
+    /// The number of a table's group, or `None` for a local table.
+    pub(crate) fn group_of_id(&self, table: TableId) -> Option<u32> {
+        table.slot().map(|slot| self.group_in_slot(slot))
+    }
+
+    /// The number of the group in a slot. For a free slot, that of a retired group, which refuses all requests.
+    pub(crate) fn group_in_slot(&self, slot: u32) -> u32 {
+        // The slots of the main group and of eventual tables are never reused.
+        let placer = (slot != MAIN && slot != EVENTUAL_GROUP).then(|| self.router.placer()).flatten();
+        placer.and_then(|placer| placer.group_in_slot(slot)).unwrap_or(slot)
+    }
+
     /// The ID of this node's cluster, if it has joined one.
     #[must_use]
     pub fn cluster_id(&self) -> Option<u128> {

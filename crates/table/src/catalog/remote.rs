@@ -213,7 +213,7 @@ impl Catalog {
             }
             return;
         }
-        let of_group = |table: &Arc<Table>| table.id().group() == Some(group);
+        let of_group = |table: &Arc<Table>| table.id().is_in(group);
         let tables: Vec<_> = self.user_tables().into_iter().filter(of_group).collect();
         self.places.lock().leaving.entry(group).or_insert_with(|| tables.clone());
         tables.iter().for_each(|table| self.let_go(table));

@@ -60,6 +60,7 @@ impl ReservedName {
 
     /// Opens the table. With `fence`, it replaces the fenced table.
     pub(super) async fn open(&mut self, fence: Option<&mut MoveFence>) -> Result<(), TableError> {
+        debug_assert!(!self.is_open, "a reservation is opened once");
         match fence {
             Some(fence) => fence.switch(self.id, self.definition.clone()).await?,
             None => match self.group.change_guarded(GuardedChange::Open(self.id)).await {

@@ -95,13 +95,13 @@ impl Catalog {
     fn clear_by_groups(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         let mut parts: BTreeMap<Option<u32>, Vec<TableOp<'_>>> = BTreeMap::new();
         for op in &commit.ops {
-            parts.entry(op.table.group()).or_default().push(op.clone());
+            parts.entry(op.table.slot()).or_default().push(op.clone());
         }
         let submit = |(group, ops)| {
             (group, self.submit_commit(&mut Commit { ops, checks: Vec::new(), ..commit.clone() }))
         };
         let submitted: Vec<_> = parts.into_iter().map(submit).collect();
-        let order: Vec<Option<u32>> = commit.ops.iter().map(|op| op.table.group()).collect();
+        let order: Vec<Option<u32>> = commit.ops.iter().map(|op| op.table.slot()).collect();
         CommitResult::Later(Box::pin(async move {
             let (mut last, mut outcomes, mut failed) = (None, BTreeMap::new(), None);
             for (group, answer) in submitted {

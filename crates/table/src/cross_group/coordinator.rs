@@ -141,13 +141,13 @@ impl Coordinator {
 
     /// Like `commit`, for operations that are all in one group on this node. Returns their results.
     pub(super) fn commit_with_results(mut self, commit: Commit<'_>) -> Boxed<'static, Applied> {
-        self.own_primary = commit.ops.first().and_then(|op| op.table.group());
+        self.own_primary = commit.ops.first().and_then(|op| self.catalog.group_of_id(op.table));
         Box::pin(self.start(commit))
     }
 
     fn start(self, commit: Commit<'_>) -> impl Future<Output = Result<Applied, TableError>> + use<> {
         let (reply, result) = oneshot::channel();
-        match split(commit) {
+        match self.catalog.split_by_group(commit) {
             Ok(parts) => drop(tokio::spawn(self.run(parts, reply))),
             Err(cause) => drop(reply.send(Err(self.catalog.explain(cause)))),
         }
@@ -178,6 +178,11 @@ impl Coordinator {
             return drop(reply.send(self.decide(primary, Groups::new()).await));
         }
         let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
+        // A stopping node waits only for the commits that are running. Later ones would lock their rows until it returns.
+        if catalog.router.placer().is_some_and(|placer| placer.is_stopping(decider)) {
+            let cause = "a table of the transaction is on nodes that are stopping or have stopped";
+            return drop(reply.send(Err(StoreError::NoQuorum(cause.to_owned()).into())));
+        }
         let mut prepared: Groups = parts.keys().copied().collect();
         let result = match self.prepare(parts, decider).await {
             Ok(()) => {
@@ -217,6 +222,7 @@ impl Coordinator {
     }
 
     async fn prepare(&mut self, parts: BTreeMap<u32, ByteBuf>, primary: u32) -> Result<(), TableError> {
+        debug_assert!(!parts.is_empty(), "a commit in one group needs no preparation");
         parts.keys().for_each(|group| self.involve(*group));
         let prepare =
             |(group, commit)| self.catalog.step(group, Step::Prepare { id: self.id, primary, commit });
@@ -234,6 +240,7 @@ impl Coordinator {
             Some(message) => message.add_check(&commit)?,
             None => commit,
         };
+        debug_assert!(!prepared.contains(&primary), "the primary decides instead of preparing");
         let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });
         let decided = if self.own_primary.is_some() {
             let decided = replica.ok_or(StoreError::Closed)?.decide(step).await;
@@ -288,6 +295,26 @@ impl Drop for Coordinator {
 }
 
 impl Catalog {
+    /// Waits briefly until the commits over several groups that this node has begun are resolved.
+    pub async fn finish_transactions(&self) {
+        drop(self.router.coordinators.pause().await);
+    }
+
+    /// Encodes each group's part of a commit.
+    pub(super) fn split_by_group(&self, commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreError> {
+        let mut parts = BTreeMap::<u32, Commit<'_>>::new();
+        let slot = |table: TableId| table.slot().ok_or(StoreError::CrossGroup(table));
+        for check in commit.checks {
+            parts.entry(slot(check.table())?).or_default().checks.push(check);
+        }
+        for op in commit.ops {
+            let part = parts.entry(slot(op.table)?).or_default();
+            part.with_before = commit.with_before;
+            part.ops.push(op);
+        }
+        parts.into_iter().map(|(slot, part)| Ok((self.group_in_slot(slot), part.encode()?.into()))).collect()
+    }
+
     /// Sends a step to several groups, and returns whether each has replied `true`.
     async fn broadcast(&self, groups: impl IntoIterator<Item = u32>, step: Step) -> bool {
         let replies = join_all(groups.into_iter().map(|group| self.step(group, step.clone()))).await;
@@ -309,19 +336,4 @@ pub(crate) fn with_definitions<'c>(mut commit: Commit<'c>, store: &Store) -> Res
         commit.checks.push(Check::Definition { table, digest });
     }
     Ok(commit)
-}
-
-/// Encodes each group's part of a commit.
-pub(super) fn split(commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreError> {
-    let mut parts = BTreeMap::<u32, Commit<'_>>::new();
-    let group = |table: TableId| table.group().ok_or(StoreError::CrossGroup(table));
-    for check in commit.checks {
-        parts.entry(group(check.table())?).or_default().checks.push(check);
-    }
-    for op in commit.ops {
-        let part = parts.entry(group(op.table)?).or_default();
-        part.with_before = commit.with_before;
-        part.ops.push(op);
-    }
-    parts.into_iter().map(|(group, part)| Ok((group, part.encode()?.into()))).collect()
 }

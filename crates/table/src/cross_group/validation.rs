@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::call::Request;
-use super::coordinator::{before_decision, split};
+use super::coordinator::before_decision;
 use super::readers::await_writers;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
@@ -46,11 +46,10 @@ impl<'k> Reads<'k> {
     /// Checks that all rows were unchanged at the time of the call. Nothing is logged.
     pub(super) fn validate(self, catalog: &'k Catalog) -> Boxed<'k, ()> {
         Box::pin(async move {
-            let parts = split(Commit { checks: self.checks, ..Commit::default() });
+            let parts = catalog.split_by_group(Commit { checks: self.checks, ..Commit::default() });
             let mut asked = Vec::new();
             for (group, commit) in parts.map_err(|cause| catalog.explain(cause))? {
-                let absent =
-                    self.absent.iter().filter(|(table, ..)| table.group() == Some(group)).cloned().collect();
+                let absent = self.absent.iter().filter(|(table, ..)| table.is_in(group)).cloned().collect();
                 asked.push(catalog.ask_group(group, Request::Validate(ReadSet { commit, absent })));
             }
             try_join_all(asked).await.map(drop).map_err(before_decision)

@@ -184,7 +184,7 @@ impl Catalog {
             Some(group) => Location::Remote { group },
             None => match self.table(&to.name) {
                 Ok(table) => {
-                    let group = self.group_of(&to.name).or(table.id().group());
+                    let group = self.group_of(&to.name).or_else(|| self.group_of_id(table.id()));
                     Location::Here { table: table.newest_handle(), group }
                 }
                 Err(cause) => Location::Missing(cause),

@@ -249,7 +249,7 @@ impl TableVersion {
 impl Attempt {
     /// Whether the table can share a transaction with the local replicas that the attempt has used.
     fn can_span(&self, table: &TableVersion) -> bool {
-        let is_in_raft_group = |table: TableId| table.group().is_some_and(|group| group != EVENTUAL_GROUP);
+        let is_in_raft_group = |table: TableId| table.slot().is_some_and(|group| group != EVENTUAL_GROUP);
         table.is_transactional() && self.schemas.iter().all(|noted| is_in_raft_group(noted.table))
     }
 

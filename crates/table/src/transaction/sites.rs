@@ -71,11 +71,17 @@ impl Sites {
 
     /// Adds the first session, which is on this node and has already used `tables`.
     pub(super) fn adopt(&mut self, tables: &[Arc<Table>], session: u64) {
+        debug_assert!(self.sites.is_empty(), "only the first session is adopted");
         let first = tables[0].first_version();
         let holder = Holder { to: Destination::whole(first.name()), node: Node::Own };
         let (session, sent_marks) =
             (Some(RemoteSession::new(first, holder, session)), self.settings.marks.len());
-        self.sites.push(Site { group: first.id().group(), session, sent_marks, ..Site::default() });
+        self.sites.push(Site {
+            group: self.catalog.group_of_id(first.id()),
+            session,
+            sent_marks,
+            ..Site::default()
+        });
         for table in tables {
             self.homes.insert(Destination::whole(table.name()), 0);
             self.handles.insert(table.name(), table.first_version().id());
@@ -100,6 +106,7 @@ impl Sites {
             self.sites.len() - 1
         });
         self.settings.has_several_sites = self.sites.len() > 1;
+        debug_assert!(self.homes.get(to).is_none_or(|home| *home == site), "a destination keeps its site");
         self.homes.insert(to.clone(), site);
         Ok(site)
     }

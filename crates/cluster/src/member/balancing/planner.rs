@@ -2,7 +2,8 @@
 //!
 //! The goals, in priority order: every partition has its number of replicas; they are in different zones;
 //! each table is spread evenly; all tables together are spread evenly. No step sacrifices a higher-priority
-//! goal, so the plan terminates and a joining node receives exactly its share of each table.
+//! goal, so the plan terminates and a joining node receives exactly its share of each table. Among equal moves, one to
+//! a set of nodes that already has a partition is preferred, because each set needs a group.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,12 @@ fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
     counts
 }
 
+fn sorted(nodes: impl Iterator<Item = u128>) -> Vec<u128> {
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.sort_unstable();
+    nodes
+}
+
 impl Plan {
     /// Treats overloaded nodes as leaving, provided that the remaining nodes can hold all copies.
     pub(super) fn relieve(&mut self, is_overloaded: impl Fn(u128) -> bool) {
@@ -107,13 +114,16 @@ struct TablePlan<'p> {
     table: usize,
     own: Counts,
     total: &'p Counts,
+    /// The sorted nodes of this table's partitions.
+    sets: BTreeSet<Vec<u128>>,
     /// The nodes that can get partitions, the least loaded first.
     up: Vec<u128>,
 }
 
 impl<'p> TablePlan<'p> {
     fn new(plan: &'p Plan, table: usize, total: &'p Counts) -> Self {
-        let this = Self { plan, table, own: count([&plan.tables[table]]), total, up: Vec::new() };
+        let sets = plan.tables[table].partitions.iter().map(|nodes| sorted(nodes.iter().copied())).collect();
+        let this = Self { plan, table, own: count([&plan.tables[table]]), total, sets, up: Vec::new() };
         let mut up: Vec<u128> =
             plan.nodes.keys().copied().filter(|node| this.is(*node, NodeState::Up)).collect();
         up.sort_by_cached_key(|node| this.load(*node));
@@ -146,7 +156,17 @@ impl<'p> TablePlan<'p> {
     fn best_node(&self, holders: &[u128], staying: &[u128]) -> Option<u128> {
         let free = || self.up.iter().copied().filter(|node| !holders.contains(node));
         let alone = free().find(|node| self.in_zone_of(*node, staying) == 0);
-        alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))
+        let best = alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))?;
+        let equals =
+            free().skip_while(|node| *node != best).take_while(|node| self.load(*node) == self.load(best));
+        let mut equals =
+            equals.filter(|node| self.in_zone_of(*node, staying) == self.in_zone_of(best, staying));
+        Some(equals.find(|node| self.has_set(staying.iter().copied().chain([*node]))).unwrap_or(best))
+    }
+
+    /// Whether a partition is on exactly these nodes.
+    fn has_set(&self, nodes: impl Iterator<Item = u128>) -> bool {
+        self.sets.contains(&sorted(nodes))
     }
 
     /// A step for the first partition that has too few or too many replicas.
@@ -229,8 +249,10 @@ impl<'p> TablePlan<'p> {
         let moves = copies.filter_map(|(partition, from)| {
             Some((partition, from, self.better_node(&partitions[partition], from)?))
         });
-        let (partition, from, (reason, to)) = moves
-            .min_by_key(|(_, from, (reason, to))| (*reason, Reverse(self.load(*from)), self.load(*to)))?;
+        let (partition, from, (reason, to)) = moves.min_by_key(|(partition, from, (reason, to))| {
+            let nodes = partitions[*partition].iter().map(|node| if node == from { *to } else { *node });
+            (*reason, Reverse(self.load(*from)), self.load(*to), !self.has_set(nodes))
+        })?;
         let mut nodes = partitions[partition].clone();
         // A sole replica is removed in the next step, once the new replica has the rows.
         if nodes.len() > 1 {

@@ -106,7 +106,7 @@ impl GroupController {
     }
 
     /// The other members that have eventual tables: those that can confirm writes now, and the rest.
-    fn available_and_absent(&self, replicas: &EventualReplicas) -> (Vec<Member>, Vec<Member>) {
+    pub(super) fn available_and_absent(&self, replicas: &EventualReplicas) -> (Vec<Member>, Vec<Member>) {
         let mut others = self.copies.members();
         others.retain(|member| member.number != replicas.member && replicas.everywhere.is_used());
         others.into_iter().partition(|member| self.can_confirm(NodeId(member.node)))
@@ -126,7 +126,7 @@ impl GroupController {
     }
 
     /// The available members that do not report that they have loaded this node's rows.
-    async fn members_missing_rows(&self, replicas: &EventualReplicas) -> Vec<Member> {
+    pub(super) async fn members_missing_rows(&self, replicas: &EventualReplicas) -> Vec<Member> {
         let ask = |member: Member| {
             let links = self.peers.links().clone();
             let request = encode(&Request::Eventual(HandOver::has_rows_request()));

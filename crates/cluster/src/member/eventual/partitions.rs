@@ -122,7 +122,7 @@ impl EventualReplicas {
         Arc::new(new_replica(config, self.member, &self.name).for_partition())
     }
 
-    fn serving(&self) -> ServingReplicas {
+    pub(super) fn serving(&self) -> ServingReplicas {
         let unloaded = |LocalPartition { replica, others, .. }: &LocalPartition| {
             let others = others.iter().copied();
             others.filter(|id| !replica.has_loaded_from(*id) && !replica.rejects_rows_of(*id)).collect()
@@ -173,7 +173,7 @@ impl GroupController {
     }
 
     /// The group and ID of each replica assigned to this node.
-    fn assigned_replicas(&self) -> impl Iterator<Item = (u32, u64)> {
+    pub(super) fn assigned_replicas(&self) -> impl Iterator<Item = (u32, u64)> {
         let groups = self.catalog.eventual_partitions().into_iter();
         groups.filter_map(|group| Some((group, self.own_and_others(group).0?)))
     }

@@ -107,7 +107,7 @@ fn replaces(args: Args<'_>) -> bool {
 /// Whether the destination key exists. A row outside the source's group is ignored, because its replica
 /// may be stale. The commit is then rejected, and the command runs as a transaction over both groups if it can.
 fn is_occupied(from: &Table, to: &Table, destination: Option<&Row>) -> bool {
-    destination.is_some() && from.id().group() == to.id().group()
+    destination.is_some() && from.id().slot() == to.id().slot()
 }
 
 fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {

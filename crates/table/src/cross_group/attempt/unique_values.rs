@@ -95,7 +95,7 @@ impl CrossGroupAttempt {
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             let to = op.op.key().map(|key| self.used_row(table, key).to.clone());
             let group = |to| self.catalog.raft_group(to).ok_or(TableError::Conflict);
-            if to.as_ref().map(group).transpose()?.is_none_or(|group| Some(group) == op.table.group()) {
+            if to.as_ref().map(group).transpose()?.is_none_or(|group| op.table.is_in(group)) {
                 writes.push((op, to));
             }
         }
