@@ -246,14 +246,21 @@ impl Groups {
                 self.get_mut(group)?.failover.release(grant, floor);
                 Ok(group)
             }
-            GroupChange::Substitute { group, from, to } => {
-                let Placed { nodes, copies, .. } = self.get_mut(group)?;
-                let is_free =
-                    copies.is_some() && !nodes.contains(&to) && members.values().any(|of| of.node == to);
-                *nodes.iter_mut().find(|node| is_free && **node == from).ok_or(StoreError::Cancelled)? = to;
-                Ok(group)
-            }
+            GroupChange::Substitute { group, from, to } => self.substitute(group, from, to, members),
         }
+    }
+
+    fn substitute(
+        &mut self,
+        group: u32,
+        from: u128,
+        to: u128,
+        members: &BTreeMap<u64, Member>,
+    ) -> Result<u32, StoreError> {
+        let Placed { nodes, copies, .. } = self.get_mut(group)?;
+        let is_free = copies.is_some() && !nodes.contains(&to) && members.values().any(|of| of.node == to);
+        *nodes.iter_mut().find(|node| is_free && **node == from).ok_or(StoreError::Cancelled)? = to;
+        Ok(group)
     }
 
     fn change_registry(&mut self, group: u32, change: RegistryChange) -> Result<u32, StoreError> {

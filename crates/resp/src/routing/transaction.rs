@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mnemon_store::TableId;
 use mnemon_table::cross_group::WatchedKey;
-use mnemon_table::router::{Destination, Location};
+use mnemon_table::router::{Destination, Location, Outcome, Rejected};
 use mnemon_table::{Catalog, TableError};
 
 use super::call::CommandCall;
@@ -20,6 +20,7 @@ use super::{
 };
 use crate::answer::Answer;
 use crate::command::{Command, Family, Splitting, search_of};
+use crate::failure::is_cross_group;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};
 use crate::script::cross_group_rows::WHOLE_TABLE;
@@ -196,8 +197,18 @@ impl RoutedTransaction {
     /// # Errors
     /// The reply to `EXEC`, if the transaction was not applied or its outcome is unknown.
     pub(crate) async fn run(self) -> Result<Vec<Answer>, Answer> {
-        let (mut replies, is_clients) = self.caller.host.catalog.router().route(|| self.call()).await?;
-        let reply = replies.pop().filter(|(call, answer)| !call.needs_coordinator(answer));
+        let catalog = &self.caller.host.catalog;
+        let (mut replies, Plan { is_clients, tables }) = catalog.router().route(|| self.call()).await?;
+        // The router follows the moves of the first table only. Another may be leaving their group.
+        let has_lost_a_table = |answer: &Answer| {
+            (is_cross_group(answer) || answer.outcome() == Outcome::Rejected(Rejected::Locked))
+                && tables.len() > 1
+                && catalog.has_two_phase_commit()
+                && tables.iter().all(|to| catalog.is_transactional(to.table()))
+        };
+        let reply = replies
+            .pop()
+            .filter(|(call, answer)| !call.needs_coordinator(answer) && !has_lost_a_table(answer));
         let Some((_, answer)) = reply else { return self.run_across_groups().await };
         let Some(answers) = elements(&answer, &self.caller) else { return Err(answer) };
         Ok(answers
@@ -207,9 +218,8 @@ impl RoutedTransaction {
             .collect())
     }
 
-    /// Builds the call, unless the transaction needs two-phase commit. Also returns, for each command between `MULTI` and `EXEC`, whether it is the client's or
-    /// an added `SELECT`.
-    fn call(&self) -> Result<(Vec<CommandCall>, Vec<bool>), Answer> {
+    /// Builds the call, unless the transaction needs two-phase commit.
+    fn call(&self) -> Result<(Vec<CommandCall>, Plan), Answer> {
         let catalog = &self.caller.host.catalog;
         let (mut site, mut tables, mut commands) =
             (Site::new(self.caller.speaks_cluster), BTreeSet::new(), Vec::new());
@@ -252,8 +262,16 @@ impl RoutedTransaction {
             // The transaction uses no rows, so any partition can run it.
             None => Site::default().add_key(catalog, caller.database, b"")?,
         };
-        Ok((vec![CommandCall::new(caller, to, commands, false)], is_clients))
+        Ok((vec![CommandCall::new(caller, to, commands, false)], Plan { is_clients, tables }))
     }
+}
+
+/// What the single call of a transaction contains.
+#[derive(Default)]
+struct Plan {
+    /// For each command between `MULTI` and `EXEC`, whether it is the client's or an added `SELECT`.
+    is_clients: Vec<bool>,
+    tables: BTreeSet<Destination>,
 }
 
 /// Checks that the unpartitioned tables of a transaction exist.
