@@ -227,10 +227,11 @@ mod tests {
 
     fn nodes(states: &[&str]) -> Vec<Node> {
         let node = |(number, state): (usize, &&str)| Node {
+            is_stalled: *state == "stalled",
             name: format!("n{}", number + 1),
             id: String::new(),
             address: String::new(),
-            state: (*state).to_owned(),
+            state: state.replace("stalled", "up"),
             role: "voter".to_owned(),
             is_this: number == 0,
             start: String::new(),
@@ -304,6 +305,7 @@ mod tests {
         assert!(!is_safe && text.ends_with("add another node\n"), "{text}");
         let (is_safe, text) = quorum_of(&["up", "silent", "down"]);
         assert!(!is_safe && text.starts_with("no quorum") && text.ends_with("start n2, n3\n"), "{text}");
+        assert!(!quorum_of(&["up", "up", "stalled"]).0);
         assert!(quorum_of(&["up", "up", "up", "up", "up"]).1.starts_with("any 2 nodes"));
         assert!(!quorum_of(&[]).0);
     }

@@ -242,8 +242,7 @@ impl Cluster {
         catalog.set_default_placement(settings.copies.clone());
         let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
-        let copies = Arc::new(Copies::new(&path));
-        let timing = timing(&settings, snapshot_bytes);
+        let (copies, timing) = (Arc::new(Copies::new(&path)), timing(&settings, snapshot_bytes));
         let controller = GroupController {
             peers: peers.clone(),
             copies: copies.clone(),

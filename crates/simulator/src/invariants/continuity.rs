@@ -35,7 +35,9 @@ pub(crate) fn check(cluster: &Cluster, table: &Table, node: usize, workload: Wor
         if workload == Workload::Bank { cluster.tables.iter().all(must_serve) } else { must_serve(table) };
     // Clients that compete for a row abort each other, and a client's connection may predate its node's restart.
     let is_expected = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT" | NOT_CONNECTED);
-    if is_graceful && is_covered && !is_expected {
+    // A table that a program creates at its start has no index for tickets.
+    let lacks_index = failure.code == "NOINDEX" && scenario.settings.create_at_start;
+    if is_graceful && is_covered && !is_expected && !lacks_index {
         let message = format!("{workload:?} via {} has failed: {failure}", machine::name(node));
         Invariant::Continuity.violated(Some(table), message);
     }
