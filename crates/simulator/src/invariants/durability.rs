@@ -60,8 +60,11 @@ mod tests {
     use crate::timeline::Moment;
 
     fn after(effect: Effect, insert_ms: [u64; 4]) -> [Option<bool>; 4] {
-        let reset = Reset { start: Moment::at(50), end: Moment::at(60), effect };
-        insert_ms.map(|at_ms| must_exist(&Call::done(at_ms, at_ms + 1, Action::Insert), &[reset]))
+        let reset =
+            Reset { start: Moment::at(50), end: Moment::at(60), effect, spared: std::rc::Rc::default() };
+        insert_ms.map(|at_ms| {
+            must_exist(&Call::done(at_ms, at_ms + 1, Action::Insert), std::slice::from_ref(&reset))
+        })
     }
 
     #[test]
@@ -72,6 +75,17 @@ mod tests {
         assert_eq!(
             after(Effect::Restored(Moment::at(20), Moment::at(30)), times),
             [present, absent, None, present]
+        );
+    }
+
+    #[test]
+    fn a_row_that_another_replica_held_must_survive_a_loss() {
+        let (start, end, effect) = (Moment::at(5), Moment::at(5), Effect::Lost(Moment::default()));
+        let loss = [Reset { start, end, effect, spared: BTreeSet::from(["held".to_owned()]).into() }];
+        let insert = |key: &str| Call { key: key.to_owned(), ..Call::done(1, 2, Action::Insert) };
+        assert_eq!(
+            [must_exist(&insert("held"), &loss), must_exist(&insert("other"), &loss)],
+            [Some(true), None]
         );
     }
 }
