@@ -112,6 +112,11 @@ mod tests {
     }
 
     #[test]
+    fn the_encoding_is_pinned() {
+        mnemon_sim::formats::pin_postcard::<Losses>("losses");
+    }
+
+    #[test]
     fn a_repeated_acknowledgement_does_not_delete_a_later_loss() {
         let mut losses = Losses::default();
         record(&mut losses, 7, 0..1);

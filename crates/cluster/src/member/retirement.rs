@@ -68,7 +68,7 @@ impl GroupController {
             main.is_leader().then_some(placed.nodes.is_empty())?
         } else {
             let replica = self.copies.get(group)?.member;
-            (replica.is_leader() && is_empty(&replica))
+            (replica.is_leader() && replica.is_unused())
                 .then(|| self.is_settled(group, Some(&replica), placed))?
         };
         self.catalog.tables_of_group(group).is_empty().then_some(if is_complete {
@@ -86,7 +86,7 @@ impl GroupController {
         // The group gets no table after `as_of`, so it stays empty if it is empty now.
         let is_unused = match self.copies.get(group) {
             Some(copy) if copy.member.is_leader() => {
-                copy.member.read().await.map(|()| is_empty(&copy.member))?
+                copy.member.read().await.map(|()| copy.member.is_unused())?
             }
             _ => main.groups().borrow().get(&group).is_some_and(|of| of.nodes.is_empty() || !of.is_founded),
         };
@@ -130,9 +130,4 @@ impl GroupController {
         }
         Ok(())
     }
-}
-
-/// Whether a replica has no tables and no part in any transaction.
-fn is_empty(replica: &RaftReplica) -> bool {
-    replica.store().copies().is_empty() && replica.unfinished().is_empty()
 }

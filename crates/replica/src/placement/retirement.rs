@@ -38,6 +38,12 @@ impl RaftReplica {
         self.shared.groups.borrow().keys().copied().find(|group| slot_of(*group) == slot)
     }
 
+    /// Whether this replica has no tables, and no lock or decision of any transaction.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.shared.store.copies().is_empty() && self.shared.unfinished.lock().is_empty()
+    }
+
     /// Deletes a group that had no tables at log index `as_of`. Returns `false` if a table was reserved since.
     /// Needs [level 18](mnemon_control::FormatLevel::RETIREMENT).
     ///

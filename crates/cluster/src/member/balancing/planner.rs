@@ -67,12 +67,6 @@ fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
     counts
 }
 
-fn sorted(nodes: impl Iterator<Item = u128>) -> Vec<u128> {
-    let mut nodes = Vec::from_iter(nodes);
-    nodes.sort_unstable();
-    nodes
-}
-
 impl Plan {
     /// Treats overloaded nodes as leaving, provided that the remaining nodes can hold all copies.
     pub(super) fn relieve(&mut self, is_overloaded: impl Fn(u128) -> bool) {
@@ -93,8 +87,9 @@ impl Iterator for Plan {
         let tables: Vec<_> =
             (0..self.tables.len()).map(|table| TablePlan::new(self, table, &total)).collect();
         let repair = tables.iter().find_map(TablePlan::repair);
-        let best_move = || tables.iter().filter_map(TablePlan::best_move).min_by_key(|(reason, _)| *reason);
-        let step = repair.or_else(|| Some(best_move()?.1))?;
+        let moves = tables.iter().filter_map(|table| Some((table, table.best_move()?)));
+        let step = repair
+            .or_else(|| moves.min_by_key(|(_, of)| of.reason).map(|(table, best)| table.step_for(best)))?;
         self.tables[step.table].partitions[step.partition].clone_from(&step.nodes);
         Some(step)
     }
@@ -108,22 +103,29 @@ enum Reason {
     AllTables,
 }
 
+/// The move of one copy of a partition.
+#[derive(Clone, Copy)]
+struct Move {
+    reason: Reason,
+    partition: usize,
+    from: u128,
+    to: u128,
+}
+
 /// The plan for one table.
 struct TablePlan<'p> {
     plan: &'p Plan,
     table: usize,
     own: Counts,
     total: &'p Counts,
-    /// The sorted nodes of this table's partitions.
-    sets: BTreeSet<Vec<u128>>,
+
     /// The nodes that can get partitions, the least loaded first.
     up: Vec<u128>,
 }
 
 impl<'p> TablePlan<'p> {
     fn new(plan: &'p Plan, table: usize, total: &'p Counts) -> Self {
-        let sets = plan.tables[table].partitions.iter().map(|nodes| sorted(nodes.iter().copied())).collect();
-        let this = Self { plan, table, own: count([&plan.tables[table]]), total, sets, up: Vec::new() };
+        let this = Self { plan, table, own: count([&plan.tables[table]]), total, up: Vec::new() };
         let mut up: Vec<u128> =
             plan.nodes.keys().copied().filter(|node| this.is(*node, NodeState::Up)).collect();
         up.sort_by_cached_key(|node| this.load(*node));
@@ -156,17 +158,7 @@ impl<'p> TablePlan<'p> {
     fn best_node(&self, holders: &[u128], staying: &[u128]) -> Option<u128> {
         let free = || self.up.iter().copied().filter(|node| !holders.contains(node));
         let alone = free().find(|node| self.in_zone_of(*node, staying) == 0);
-        let best = alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))?;
-        let equals =
-            free().skip_while(|node| *node != best).take_while(|node| self.load(*node) == self.load(best));
-        let mut equals =
-            equals.filter(|node| self.in_zone_of(*node, staying) == self.in_zone_of(best, staying));
-        Some(equals.find(|node| self.has_set(staying.iter().copied().chain([*node]))).unwrap_or(best))
-    }
-
-    /// Whether a partition is on exactly these nodes.
-    fn has_set(&self, nodes: impl Iterator<Item = u128>) -> bool {
-        self.sets.contains(&sorted(nodes))
+        alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))
     }
 
     /// A step for the first partition that has too few or too many replicas.
@@ -240,26 +232,41 @@ impl<'p> TablePlan<'p> {
     }
 
     /// The most beneficial move among the partitions whose nodes are all up.
-    fn best_move(&self) -> Option<(Reason, Step)> {
-        let partitions = &self.plan.tables[self.table].partitions;
+    fn best_move(&self) -> Option<Move> {
+        self.moves(|_| true).min_by_key(|of| (of.reason, Reverse(self.load(of.from)), self.load(of.to)))
+    }
+
+    /// The beneficial moves away from the selected nodes.
+    fn moves(&self, is_selected: impl Fn(u128) -> bool) -> impl Iterator<Item = Move> {
         let movable =
             self.partitions().filter(|(_, holders)| holders.iter().all(|node| self.is(*node, NodeState::Up)));
-        let copies =
-            movable.flat_map(|(partition, holders)| holders.iter().map(move |from| (partition, *from)));
-        let moves = copies.filter_map(|(partition, from)| {
-            Some((partition, from, self.better_node(&partitions[partition], from)?))
+        let copies = movable
+            .flat_map(|(partition, holders)| holders.iter().map(move |from| (partition, holders, *from)));
+        copies.filter(move |(.., from)| is_selected(*from)).filter_map(|(partition, holders, from)| {
+            self.better_node(holders, from).map(|(reason, to)| Move { reason, partition, from, to })
+        })
+    }
+
+    /// The step for `best`, or for an equally good move that needs no new group.
+    fn step_for(&self, best: Move) -> Step {
+        let partitions = &self.plan.tables[self.table].partitions;
+        let sets =
+            BTreeSet::from_iter(partitions.iter().map(|nodes| BTreeSet::from_iter(nodes.iter().copied())));
+        let known = self.moves(|from| from == best.from).find(|of| {
+            let nodes =
+                partitions[of.partition].iter().map(|node| if *node == of.from { of.to } else { *node });
+            of.reason == best.reason
+                && self.load(of.to) == self.load(best.to)
+                && sets.contains(&nodes.collect())
         });
-        let (partition, from, (reason, to)) = moves.min_by_key(|(partition, from, (reason, to))| {
-            let nodes = partitions[*partition].iter().map(|node| if node == from { *to } else { *node });
-            (*reason, Reverse(self.load(*from)), self.load(*to), !self.has_set(nodes))
-        })?;
+        let Move { partition, from, to, .. } = known.unwrap_or(best);
         let mut nodes = partitions[partition].clone();
         // A sole replica is removed in the next step, once the new replica has the rows.
         if nodes.len() > 1 {
             nodes.retain(|node| *node != from);
         }
         nodes.push(to);
-        Some((reason, Step { table: self.table, partition, nodes, is_empty: false }))
+        Step { table: self.table, partition, nodes, is_empty: false }
     }
 }
 

@@ -221,8 +221,8 @@ fn overloaded_nodes_are_relieved_only_if_no_copy_is_lost() {
 }
 
 #[test]
-fn a_lost_replica_goes_to_a_set_of_nodes_that_already_has_a_partition() {
-    let partitions = vec![vec![0, 9], vec![0, 3], vec![1, 2]];
+fn a_copy_moves_to_a_set_of_nodes_that_already_has_a_partition() {
+    let partitions = vec![vec![0, 1], vec![0, 1], vec![0, 2], vec![2, 3]];
     let mut plan = plan(&[Assignment { partitions, ..table(0, 2, 1) }], 4);
-    assert_eq!(plan.next().unwrap().nodes, [0, 3]);
+    assert_eq!(plan.next().unwrap().nodes, [2, 3]);
 }
