@@ -12,9 +12,9 @@ use mnemon_table::schema::Consistency;
 
 use super::group_links::MAIN;
 use super::groups::{CHECK_INTERVAL, GroupController};
-use super::joining::blocking;
+
 use super::leaving::refused;
-use super::replica_files::remove_files;
+use super::replica_files::{create_marker, remove_files};
 use super::status::ClusterStatus;
 
 /// The number of tables that an alarm names.
@@ -87,11 +87,21 @@ fn alarm(
 }
 
 impl GroupController {
+    /// Like [`record_loss`], for all tables of a group.
+    pub(super) async fn record_group_loss(
+        &self,
+        main: &RaftReplica,
+        group: u32,
+        cause: LossCause,
+    ) -> Result<(), String> {
+        record_loss(main, &self.catalog, cause, self.catalog.tables_of_group(group)).await
+    }
+
     /// Marks this node as running, and returns whether its previous run has ended with unconfirmed writes.
     pub(super) async fn record_start(&self) -> bool {
         let marker = self.copies.running_marker();
         let has_crashed = volume::current().exists(&marker);
-        if let Err(cause) = blocking(move || Ok(volume::current().open(&marker).map(drop)?)).await {
+        if let Err(cause) = create_marker(marker).await {
             tracing::warn!(
                 cause,
                 "cannot mark this node as running; if it crashes, no alarm reports lost writes"

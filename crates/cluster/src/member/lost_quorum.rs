@@ -21,7 +21,7 @@ use mnemon_table::TableError;
 
 use super::group_links::GroupCopy;
 use super::groups::{CHECK_INTERVAL, GroupController};
-use super::losses::{has_every_write, record_loss};
+use super::losses::has_every_write;
 use super::survey::Holding;
 
 /// How long a replica must be leaderless before it asks the other nodes for their replicas.
@@ -58,8 +58,7 @@ impl GroupController {
                 && has_every_write(&log.voters, log.is_one_of_two, remains)
         };
         if !logs.iter().any(is_complete) {
-            record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
-                .await?;
+            self.record_group_loss(main, group, LossCause::Rollback).await?;
         }
         let others = logs.iter().map(|log| log.member).filter(|other| *other != own).collect();
         let started = main.start_disc_generation(group, placed.registry.generation, &voter, others).await;

@@ -18,7 +18,7 @@ use mnemon_store::{Group, Replica as _};
 use super::group_links::GroupCopy;
 use super::groups::GroupController;
 use super::joining::blocking;
-use super::losses::{has_every_write, loss_of_memory, record_loss};
+use super::losses::{has_every_write, loss_of_memory};
 use super::membership::remove;
 use super::probe::ReplicaState;
 use super::service::Reply;
@@ -106,8 +106,7 @@ impl GroupController {
             let voters = copy.member.status().borrow().voters.clone();
             let is_one_of_two = copy.member.voter_state().await.is_some_and(|state| state.is_one_of_two);
             if !has_every_write(&voters, is_one_of_two, |voter| registry.replicas.contains_key(&voter)) {
-                record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
-                    .await?;
+                self.record_group_loss(main, group, LossCause::Rollback).await?;
             }
             self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
             tracing::warn!(
@@ -174,13 +173,7 @@ impl GroupController {
         let is_founder = registry.first == Some(member);
         let is_refounded = is_founder && (is_founded || registry.generation > 1);
         if is_refounded {
-            record_loss(
-                main,
-                &self.catalog,
-                loss_of_memory(placed.nodes.len()),
-                self.catalog.tables_of_group(group),
-            )
-            .await?;
+            self.record_group_loss(main, group, loss_of_memory(placed.nodes.len())).await?;
         }
         let prepared = if is_founder {
             let first = self.as_member(member, own).ok_or("this node is not in the cluster")?;
@@ -240,8 +233,7 @@ impl GroupController {
             if has_lost_holder
                 || registry.replicas.len() == 1 && !placed.failover.is_current(own, copy.member.last_entry())
             {
-                record_loss(main, &self.catalog, LossCause::Rollback, self.catalog.tables_of_group(group))
-                    .await?;
+                self.record_group_loss(main, group, LossCause::Rollback).await?;
             }
             let started = main.start_ram_recovery(group, registry.generation, last_member).await;
             return started.map(drop).map_err(|cause| cause.to_string());

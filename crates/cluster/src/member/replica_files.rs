@@ -11,6 +11,7 @@ use mnemon_store::Store;
 
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
+use super::joining::blocking;
 
 impl GroupController {
     /// An empty store for a replica, and its clock.
@@ -81,4 +82,9 @@ impl GroupController {
 pub(super) async fn remove_files(path: PathBuf) -> Result<(), String> {
     let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
     removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
+}
+
+/// Creates a directory whose existence is its only content.
+pub(super) async fn create_marker(path: PathBuf) -> Result<(), String> {
+    blocking(move || Ok(volume::current().open(&path).map(drop)?)).await
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_disc::volume;
 use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver, WritePause};
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
@@ -18,8 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::hand_over::send_all;
 use super::{CONFIRM_TIMEOUT, EventualReplicas, PAUSE};
 use crate::member::groups::GroupController;
-use crate::member::joining::blocking;
 use crate::member::peers::Peers;
+use crate::member::replica_files::create_marker;
 use crate::member::service::{Reply, Request, decode, encode};
 
 /// How long a node may take to report whether it has this node's rows.
@@ -85,7 +84,7 @@ impl GroupController {
             }
             if missing.is_empty() {
                 // Without eventual tables, a failed disk must not keep the node from leaving.
-                if let Err(cause) = self.record_leave().await
+                if let Err(cause) = create_marker(self.copies.leave_marker()).await
                     && replica.is_used()
                 {
                     return Err(NotReady::Unrecorded(cause));
@@ -98,11 +97,6 @@ impl GroupController {
             }
             sleep(PAUSE / 20).await;
         }
-    }
-
-    async fn record_leave(&self) -> Result<(), String> {
-        let marker = self.copies.leave_marker();
-        blocking(move || Ok(volume::current().open(&marker).map(drop)?)).await
     }
 
     /// The other members that have eventual tables: those that can confirm writes now, and the rest.
