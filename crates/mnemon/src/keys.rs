@@ -88,8 +88,8 @@ impl Keys {
     }
 }
 
-/// Whether values of `V` are never converted. A [`Term`] comes from a stored record, and its field may accept it as a
-/// value of its own type too, as when a text gets a prefix.
+/// Whether values of `V` are never converted. A [`Term`] is already in its stored form. Converting it again could
+/// change it, for example by adding a prefix to a text twice.
 pub(crate) fn is_stored_form<V: ?Sized>() -> bool {
     // A `TypeId` would need `V: 'static`.
     type_name::<V>().trim_start_matches('&') == type_name::<Term>()

@@ -1,4 +1,4 @@
-//! Looks into the memory of the running nodes, to tell which rows must survive the end of another process.
+//! Finds the rows that running nodes hold in memory. These rows must survive when another node exits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -39,7 +39,7 @@ struct Schedule {
     faults: RefCell<Vec<&'static str>>,
     /// The number of faults that have ended.
     ended_faults: Cell<usize>,
-    /// The number of faults that have neither ended nor been skipped, except those that wait for others to end.
+    /// The number of unfinished faults. A fault that is waiting for a [`Trigger::Recovery`] is not counted.
     pending_faults: Cell<usize>,
     /// Held during an operation on nodes.
     nodes_turn: Mutex<()>,

@@ -39,7 +39,7 @@ pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_PER_GROUP;
 /// The group number reserved for eventually consistent tables, which every node writes independently.
 pub const EVENTUAL_GROUP: u32 = GROUPS_MAX - 1;
 
-/// The number of members that the timestamp of an eventual write can tell apart, by their IDs modulo this number.
+/// The timestamp of an eventual write contains its member's ID modulo this number.
 pub const MEMBER_TAGS: u64 = 1 << 10;
 
 /// The slot of a group. The groups that exist at one time have different slots, except for eventual partitions.

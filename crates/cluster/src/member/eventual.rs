@@ -201,7 +201,7 @@ impl GroupController {
             let members = self.copies.members();
             drop(timeout(CONFIRM_TIMEOUT, hand_over_after_removal(&self.peers, &members)).await);
         }
-        // A node that has stopped loads all rows when it starts. One that is cut off may never get these.
+        // A stopped node loads all rows at its next start, so only running nodes must have confirmed the writes.
         let is_exempt = |node: NodeId| self.peers.stopping.has(node) || self.peers.is_going(node);
         let is_confirmed = |((group, _), own): (&(u32, u64), &LocalPartition)| {
             let lagging = own.replica.lagging();

@@ -226,7 +226,7 @@ impl GroupController {
             }
         };
         if needs_recovery || is_unknown(main, group, last_member).await? {
-            // The recovery resets the failover, after which no replica can tell that it has missed one.
+            // Check for a missed failover now, because the recovery deletes its record.
             let own = copy.member.membership().member;
             let has_lost_holder =
                 placed.failover.grant.is_some_and(|grant| registry.is_retired(grant.member));

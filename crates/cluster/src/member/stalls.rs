@@ -1,4 +1,4 @@
-//! Takes a node whose disk has stalled out of service. It still replies to its peers, so it has to tell them.
+//! Takes a node out of service when its disk stalls. Its links keep working, so it announces the stall itself.
 
 use std::time::Duration;
 

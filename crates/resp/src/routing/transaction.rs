@@ -266,7 +266,7 @@ impl RoutedTransaction {
     }
 }
 
-/// What the single call of a transaction contains.
+/// The commands and tables of a transaction that runs as one call.
 #[derive(Default)]
 struct Plan {
     /// For each command between `MULTI` and `EXEC`, whether it is the client's or an added `SELECT`.

@@ -19,7 +19,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 
 /// The longest delay between the end of a condition and the clearing of its alarm in the history.
 const CLEARS_WITHIN: Duration = Duration::from_millis(3_500);
-/// Whether an alarm tells the operator that a table is out of service. A warning about a node does not.
+/// Whether an alarm reports a table's outage. It must name the table, or be critical.
 fn explains_outage(table: &str, name: &str, subject: &str, severity: Severity) -> bool {
     subject == table || severity == Severity::Critical && name != "data_lost"
 }

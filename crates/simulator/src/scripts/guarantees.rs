@@ -64,7 +64,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     }
 }
 
-/// Causes a failure, checks which tables serve meanwhile, and repairs it.
+/// Injects a failure, checks which tables are available during it, and then ends it.
 async fn fail(cluster: &Rc<Cluster>, failure: &str, cells: &[Cell]) {
     let check_meanwhile = async || {
         sleep(FAILOVER).await;
