@@ -18,6 +18,7 @@ pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool)
         return quote!(__support::DeclaredField {
             aliases: &[#(#aliases),*],
             compare: ::core::option::Option::None,
+            synonyms: ::core::option::Option::None,
             has_custom_order: false,
             form: ::core::option::Option::None,
             default: || ::core::option::Option::None,
@@ -47,6 +48,7 @@ pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool)
         __support::DeclaredField {
             aliases: &[#(#aliases),*],
             compare: #compare,
+            synonyms: #hooks::SYNONYMS,
             has_custom_order: #has_custom_order,
             form: #form,
             default: || #default,

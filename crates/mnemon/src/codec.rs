@@ -91,7 +91,10 @@ impl<T> Codec<T> {
 
     /// Whether all fields compare in the standard order of terms.
     pub(crate) fn is_plain(&self) -> bool {
-        self.fields.iter().all(|field| field.typing.comparison.is_plain() && field.typing.form.is_none())
+        self.fields.iter().all(|field| {
+            let comparison = &field.typing.comparison;
+            comparison.is_plain() && comparison.synonyms.is_none() && field.typing.form.is_none()
+        })
     }
 
     pub(crate) fn key_field(&self) -> Option<&FieldInfo> {
@@ -114,7 +117,10 @@ impl<T: DeserializeOwned> Codec<T> {
             schema.set_record_type(Some(layout.clone().record_type(type_name::<T>(), Layout::recode::<T>)));
         }
         Ok(Self {
-            has_synonyms: fields.iter().any(|field| field.typing.comparison.collation.has_synonyms()),
+            has_synonyms: fields
+                .iter()
+                .map(|field| &field.typing.comparison)
+                .any(|of| of.collation.has_synonyms() || of.synonyms.is_some()),
             keys: Keys::new(layout.field_at(0)),
             guard: MigrationGuard::new(catalog, &schema, !fields.is_empty()),
             fields,

@@ -3,10 +3,11 @@
 //! The macro cannot know which traits a field's type implements. [`Hooks`] therefore has inherent constants for types with
 //! the necessary traits, and the compiler falls back to those of [`NoHooks`] for the others.
 
+use std::cmp::Ordering;
 use std::marker::PhantomData;
 
 pub use mnemon_table::join::StoredForm;
-use mnemon_table::query::Compare;
+use mnemon_table::query::{Compare, Synonyms};
 use mnemon_term::{Term, TermRef, to_term};
 pub use serde;
 use serde::de::DeserializeOwned;
@@ -21,6 +22,8 @@ pub struct DeclaredField {
     pub aliases: &'static [&'static str],
     /// Compares stored values, if the type has an order.
     pub compare: Option<Compare>,
+    /// Set if the type has an equality.
+    pub synonyms: Option<Synonyms>,
     /// Whether the field has `#[custom_ord]`.
     pub has_custom_order: bool,
     /// Set for a field with `#[serde(with)]`.
@@ -74,11 +77,12 @@ fn decode<V, F: Format<V>>(term: TermRef<'_>) -> Option<V> {
     decode_term::<Formatted<V, F>>(term).ok().map(|decoded| decoded.0)
 }
 
+fn convert<V, From: Format<V>, To: Format<V>>(term: TermRef<'_>) -> Option<Term> {
+    encode::<V, To>(&decode::<V, From>(term)?)
+}
+
 /// Decodes and compares two values.
-pub fn compare<V: PartialOrd, F: Format<V>>(
-    one: TermRef<'_>,
-    other: TermRef<'_>,
-) -> Option<std::cmp::Ordering> {
+pub fn compare<V: PartialOrd, F: Format<V>>(one: TermRef<'_>, other: TermRef<'_>) -> Option<Ordering> {
     decode::<V, F>(one)?.partial_cmp(&decode::<V, F>(other)?)
 }
 
@@ -107,10 +111,16 @@ impl<V, F: Format<V>> Hooks<V, F> {
 
 impl<V: Serialize + DeserializeOwned, F: Format<V>> Hooks<V, F> {
     /// See [`DeclaredField::form`].
-    pub const FORM: Option<StoredForm> = Some(StoredForm {
-        store: |term| encode::<V, F>(&decode::<V, Own>(term)?),
-        load: |term| encode::<V, Own>(&decode::<V, F>(term)?),
-        compare: None,
+    pub const FORM: Option<StoredForm> =
+        Some(StoredForm { store: convert::<V, Own, F>, load: convert::<V, F, Own>, compare: None });
+}
+
+impl<V: PartialEq + Serialize + DeserializeOwned, F: Format<V>> Hooks<V, F> {
+    /// See [`DeclaredField::synonyms`].
+    pub const SYNONYMS: Option<Synonyms> = Some(Synonyms {
+        compare: |one, other| (decode::<V, F>(one)? == decode::<V, F>(other)?).then_some(Ordering::Equal),
+        load: convert::<V, F, Own>,
+        store: convert::<V, Own, F>,
     });
 }
 
@@ -120,6 +130,7 @@ pub trait NoHooks<V> {
     const COMPARE: Option<Compare> = None;
     const ENCODE: fn(&V) -> Option<Term> = |_| None;
     const FORM: Option<StoredForm> = None;
+    const SYNONYMS: Option<Synonyms> = None;
 }
 
 impl<V, F> NoHooks<V> for Hooks<V, F> {}

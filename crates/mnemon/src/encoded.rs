@@ -67,8 +67,12 @@ impl Encoded<'_> {
         let mut comparisons = self.layout.placed_fields().map(|(_, field)| (field, &field.typing.comparison));
         self.needs_merge()
             || self.layout.has_omitted_fields()
-            || comparisons
-                .any(|(field, of)| field.is_irregular || of.decoded.is_some() || of.collation.has_synonyms())
+            || comparisons.any(|(field, of)| {
+                field.is_irregular
+                    || of.decoded.is_some()
+                    || of.synonyms.is_some()
+                    || of.collation.has_synonyms()
+            })
     }
 
     /// Finds a record with an equal value, apart from unknown fields. It prefers one with the same bytes.
@@ -80,7 +84,8 @@ impl Encoded<'_> {
             (0..).zip(self.record.as_ref()).zip(other.as_ref()).all(|((place, one), other)| {
                 let comparison = self.layout.field_at(place).map(|field| &field.typing.comparison);
                 one.exact_eq(other)
-                    || comparison.is_some_and(|of| !of.is_plain() && of.compare(one, other).is_eq())
+                    || comparison
+                        .is_some_and(|of| (!of.is_plain() || of.synonyms.is_some()) && of.equal(one, other))
             })
         };
         let is_identical = |object: &&Object| object.record().as_bytes() == self.record.as_bytes();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_table::join::Typing;
 use mnemon_table::query::{Compare, Comparison, Decoded};
 use mnemon_table::schema::{FieldType, Kind, Schema};
-use mnemon_term::{Collation, Record, Term, TermRef};
+use mnemon_term::{Collation, Record, Term};
 use serde::de::DeserializeOwned;
 
 use crate::derive_support::DeclaredField;
@@ -44,10 +44,16 @@ impl FieldInfo {
     fn new(names: &'static [&'static str], part: &Part, declared: Option<&DeclaredField>) -> Self {
         let (order, field_type) = (Order::of(part), part.field_type());
         let (has_hidden_parts, is_irregular) = (order.has_hidden_parts, order.is_irregular);
+        let is_uncertain = order.is_uncertain;
         let mut comparison = match declared.and_then(|declared| Some((declared, declared.compare?))) {
             Some((declared, compare)) => refine(order, declared, compare),
             None => order.collation.into(),
         };
+        comparison.synonyms = declared.and_then(|declared| {
+            let is_opaque = comparison.decoded.is_some()
+                || declared.compare.is_none() && (is_uncertain || declared.form.is_some());
+            declared.synonyms.filter(|_| is_opaque && !declared.has_custom_order)
+        });
         // A default that differs between two calls, such as the current time, cannot be stored in advance.
         let default =
             declared.and_then(|of| (of.default)().filter(|first| Some(first) == (of.default)().as_ref()));
@@ -102,35 +108,9 @@ impl FieldInfo {
 
     /// The comparison for queries. It uses the table's own collation if that gives the same results.
     pub(crate) fn comparison_in(&self, schema: &Schema, place: u16) -> Comparison {
-        let (Comparison { collation, decoded }, stored) = (&self.typing.comparison, schema.collation(place));
-        Comparison {
-            collation: if self.is_served_by(stored) { stored } else { collation }.clone(),
-            decoded: *decoded,
-        }
-    }
-
-    /// The comparison for finding the values that equal this one.
-    pub(crate) fn equality_in(&self, schema: &Schema, place: u16, value: TermRef<'_>) -> Comparison {
-        let mut comparison = self.comparison_in(schema, place);
-        if let Some(decoded) = &mut comparison.decoded {
-            decoded.decides_equality |= self.hides_synonyms_of(value);
-        }
-        comparison
-    }
-
-    /// Whether only decoding can find the values that equal this one, because a hidden part may be a decimal or a time.
-    pub(crate) fn hides_synonyms_of(&self, value: TermRef<'_>) -> bool {
-        let is_read_by =
-            |collation: Collation| collation.sort_bytes(value).starts_with(Collation::AFTER_NONE);
-        self.has_hidden_parts
-            && match value {
-                TermRef::Binary(_) => is_read_by(Collation::Decimal) || is_read_by(Collation::ZonedTime),
-                TermRef::Tuple(parts) | TermRef::List(parts) => {
-                    is_read_by(Collation::ZonedTime) || parts.iter().any(|part| self.hides_synonyms_of(part))
-                }
-                TermRef::Map(pairs) => pairs.iter().any(|(_, part)| self.hides_synonyms_of(part)),
-                TermRef::Int(_) | TermRef::Float(_) | TermRef::Atom(_) => false,
-            }
+        let (own, stored) = (&self.typing.comparison, schema.collation(place));
+        let collation = if self.is_served_by(stored) { stored } else { &own.collation };
+        Comparison { collation: collation.clone(), ..*own }
     }
 }
 
@@ -141,6 +121,7 @@ fn refine(order: Order, declared: &DeclaredField, compare: Compare) -> Compariso
             return Comparison {
                 collation: Collation::Plain,
                 decoded: Some(Decoded { compare, decides_equality: true }),
+                synonyms: None,
             };
         }
         Some(form) => formats::matching_collation(&order.collation, form, compare),
@@ -148,5 +129,5 @@ fn refine(order: Order, declared: &DeclaredField, compare: Compare) -> Compariso
         None => Some(order.collation.clone()),
     };
     let decoded = verified.is_none().then_some(Decoded { compare, decides_equality: false });
-    Comparison { collation: verified.unwrap_or(order.collation), decoded }
+    Comparison { collation: verified.unwrap_or(order.collation), decoded, synonyms: None }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use mnemon_table::join::StoredForm;
-use mnemon_table::query::{Condition, Query, Test};
+use mnemon_table::query::{Comparison, Condition, Query, Test};
 use mnemon_term::{Term, TermRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -172,11 +172,12 @@ impl<R> Filter<R> {
                 let Some(converted) = in_stored_form(test, form) else { return Ok(Condition::all()) };
                 test = converted;
             }
-            let comparison = comparisons.entry(place).or_insert_with(|| field.comparison_in(&schema, place));
-            if let Some(decoded) = &mut comparison.decoded {
-                decoded.decides_equality |=
-                    test.operands_mut().iter().any(|value| field.hides_synonyms_of(value.view()));
-            }
+            let comparison =
+                comparisons.remove(&place).unwrap_or_else(|| field.comparison_in(&schema, place));
+            comparisons.insert(
+                place,
+                test.operands_mut().iter().map(Term::view).fold(comparison, Comparison::for_operand),
+            );
             Ok(Condition::named(place, test, schema.attributes()[usize::from(place)].name()))
         })?;
         Query::new(condition)?.compared_by(&schema, |place| comparisons.get(&place).cloned())

@@ -89,7 +89,7 @@ impl<'s> Search<'s> {
             return Ok(Self::Index(attribute, value));
         };
         let value = keys::stored(value, field.typing.form.filter(|_| !keys::is_stored_form::<V>()));
-        let equality = field.equality_in(&schema, place, value.view());
+        let equality = field.comparison_in(&schema, place).for_operand(value.view());
         if equality.is_order_of(schema.collation(place)) {
             return Ok(Self::Index(attribute, value));
         }
@@ -108,7 +108,9 @@ impl<'s> Search<'s> {
             return Ok(Self::Match(pattern));
         };
         let equality = |place: u16| match pattern.slots().get(usize::from(place))? {
-            Slot::Is(value) => Some(layout.field_at(place)?.equality_in(&schema, place, value.view())),
+            Slot::Is(value) => {
+                Some(layout.field_at(place)?.comparison_in(&schema, place).for_operand(value.view()))
+            }
             _ => None,
         };
         let has_synonyms =

@@ -18,6 +18,7 @@ mod pattern;
 mod plan;
 mod sort;
 mod span;
+mod synonyms;
 mod variants;
 
 #[doc(hidden)]
@@ -32,6 +33,7 @@ pub(crate) use sort::Position;
 #[doc(hidden)]
 pub use sort::{Sort, SortKey};
 pub(crate) use span::{MAX_SPANS, Spans};
+pub use synonyms::Synonyms;
 
 use std::borrow::Cow;
 

@@ -1,5 +1,6 @@
 //! Keys and indexes that are not sorted as their Rust types are: finding them, working around them, and rebuilding them.
 
+use mnemon_store::IndexId;
 use mnemon_table::query::{Condition, Query, Test};
 use mnemon_table::schema::Schema;
 use mnemon_table::{Object, TableError as Error};
@@ -51,7 +52,7 @@ impl<T> Table<T> {
     /// Whether a write needs [`check_unique_values`].
     #[inline]
     pub(crate) fn has_stale_unique_index(&self, encoded: &Encoded<'_>) -> bool {
-        self.codec.has_synonyms && !stale_unique_indexes(&encoded.layout, &self.table.schema()).is_empty()
+        self.codec.has_synonyms && stale_unique_indexes(encoded, &self.table.schema()).next().is_some()
     }
 }
 
@@ -69,50 +70,46 @@ fn stale_collations(
         .collect()
 }
 
-/// The unique indexes that take two forms of one value for different values, with the positions of their attributes.
-fn stale_unique_indexes(layout: &Layout, schema: &Schema) -> Vec<(String, Vec<u16>)> {
-    let is_stale = |place: u16| {
-        layout.field_at(place).is_some_and(|field| {
-            field.typing.comparison.collation.has_synonyms()
-                && schema.is_sorted_by(place)
-                && !field.is_served_by(schema.collation(place))
+fn value(record: RecordRef<'_>, place: u16) -> TermRef<'_> {
+    record.get(place.into()).unwrap_or(TermRef::NIL)
+}
+
+/// The unique indexes that would take another form of the record's values for different values.
+fn stale_unique_indexes<'s>(encoded: &Encoded<'_>, schema: &'s Schema) -> impl Iterator<Item = &'s IndexId> {
+    let is_stale = move |place: u16| {
+        encoded.layout.field_at(place).is_some_and(|field| {
+            let comparison = &field.typing.comparison;
+            comparison.collation.has_synonyms() && !field.is_served_by(schema.collation(place))
+                || comparison.hides_synonyms_of(value(encoded.record.as_ref(), place))
         })
     };
-    if !layout.placed_fields().any(|(place, _)| is_stale(place)) {
-        return Vec::new();
-    }
-    let unique = schema.index_specs().into_iter().filter(|index| index.is_unique);
-    let placed = unique.map(|index| {
-        (index.name.clone(), Vec::from_iter(index.attributes().filter_map(|name| schema.place_of(name))))
-    });
-    placed.filter(|(_, places)| places.iter().copied().any(is_stale)).collect()
+    schema.unique_indexes().filter(move |index| index.positions().any(is_stale))
 }
 
 /// Refuses a record whose unique values another record has in a form that the index does not recognize.
 pub(crate) async fn check_unique_values(
     transaction: &mnemon_table::Transaction,
     table: &mnemon_table::Table,
-    Encoded { record, layout, .. }: &Encoded<'_>,
+    encoded: &Encoded<'_>,
 ) -> Result<(), Error> {
-    fn value(record: RecordRef<'_>, place: u16) -> TermRef<'_> {
-        record.get(place.into()).unwrap_or(TermRef::NIL)
-    }
-    let (schema, record) = (table.schema().clone(), record.as_ref());
-    for (index, places) in stale_unique_indexes(layout, &schema) {
+    let (schema, record, layout) = (table.schema().clone(), encoded.record.as_ref(), &encoded.layout);
+    for index in Vec::from_iter(stale_unique_indexes(encoded, &schema)) {
+        let places = Vec::from_iter(index.positions());
         if places.iter().any(|place| value(record, *place).is_nil()) {
             continue;
         }
         let equal = |place: &u16| Ok(Condition::On(*place, Test::Eq(value(record, *place).to_term()?)));
         let query = Query::new(Condition::And(places.iter().map(equal).collect::<Result<_, Error>>()?))?;
-        let query = query
-            .compared_by(&schema, |place| Some(layout.field_at(place)?.comparison_in(&schema, place)))?;
+        let query = query.compared_by(&schema, |place| {
+            Some(layout.field_at(place)?.comparison_in(&schema, place).for_operand(value(record, place)))
+        })?;
         let holders = transaction.select(table, &query).await?;
         let shares = |other: &Object, place: u16| value(other.record(), place).exact_eq(value(record, place));
         // A record may keep its values. The commit checks identical ones, so that two records can exchange them.
         if !holders.iter().any(|other| shares(other, 0))
             && !holders.iter().all(|other| places.iter().all(|place| shares(other, *place)))
         {
-            return Err(Error::Duplicate { table: table.name(), index });
+            return Err(schema.duplicate_error(index));
         }
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 mod keys;
 mod row;
+mod synonyms;
 mod values;
 
 use std::cmp::Ordering;
@@ -266,8 +267,8 @@ async fn a_unique_index_refuses_exactly_the_equal_values() {
     let (seed, node) = (Seed::of("a_unique_index_refuses_exactly_the_equal_values"), crate::node().await);
     let mut random = seed.random(0);
     let rows = random_rows(&mut random);
-    // An index compares the stored form of these.
-    for column in COLUMNS.iter().filter(|column| !["CASELESS", "TAGGED", "ADJACENT"].contains(&column.name)) {
+    // A field with `#[custom_ord]` cannot be unique.
+    for column in COLUMNS.iter().filter(|column| column.name != "CASELESS") {
         let define = || node.define::<Row>(column.name).unique(column.name);
         if random.chance(50) {
             create_as_released(&node, define()).await;

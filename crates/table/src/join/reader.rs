@@ -12,7 +12,7 @@ use super::plan::{Place, Source};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::object::{Object, first_object, objects};
-use crate::query::{MAX_SPANS, Query, Test};
+use crate::query::{Comparison, MAX_SPANS, Query, Test};
 use crate::record_scan::RecordScan;
 use crate::row_stream::SNAPSHOT_TTL_MS;
 use crate::schema::Schema;
@@ -122,7 +122,9 @@ impl Source {
             let mut queries = Vec::new();
             for values in round.chunks(per_query) {
                 // With the filter, the query might use the filter's index instead of this one.
-                let query = Query::on(*attribute, Test::In(values.to_vec()), &typing.comparison)?;
+                let comparison =
+                    values.iter().map(Term::view).fold(typing.comparison.clone(), Comparison::for_operand);
+                let query = Query::on(*attribute, Test::In(values.to_vec()), &comparison)?;
                 queries.push(self.select(query, context));
             }
             for found in try_join_all(queries).await? {

@@ -71,6 +71,8 @@ impl Typing {
         let collation = &self.comparison.collation;
         if self.comparison.decoded_equality().is_some() {
             // Any two terms may be equal.
+        } else if let Some(synonyms) = &self.comparison.synonyms {
+            synonyms.hash(collation.resolve(value), hasher);
         } else if collation.is_plain_except_for_nil() {
             feed(collation.resolve(value), hasher);
         } else {

@@ -9,7 +9,7 @@ use mnemon_term::key::KeyBytes;
 use mnemon_term::{Collation, Keying, Term, TermRef};
 use serde::{Deserialize, Serialize};
 
-use super::{Test, equal};
+use super::{Synonyms, Test, equal};
 
 /// Decodes two terms and compares their values. Returns `None` if one cannot be decoded, or if they have no order.
 pub type Compare = fn(TermRef<'_>, TermRef<'_>) -> Option<Ordering>;
@@ -22,6 +22,9 @@ pub struct Comparison {
     /// Set for an order that no collation describes. It cannot be sent to another node.
     #[serde(skip)]
     pub decoded: Option<Decoded>,
+    /// Set if the collation may miss that two values are equal. See [`for_operand`](Self::for_operand).
+    #[serde(skip)]
+    pub synonyms: Option<Synonyms>,
 }
 
 /// A comparison of decoded values.
@@ -41,13 +44,13 @@ impl PartialEq for Decoded {
 
 impl From<Collation> for Comparison {
     fn from(collation: Collation) -> Self {
-        Self { collation, decoded: None }
+        Self { collation, decoded: None, synonyms: None }
     }
 }
 
 impl Comparison {
     /// The standard order of terms.
-    pub const PLAIN: &Self = &Self { collation: Collation::Plain, decoded: None };
+    pub const PLAIN: &Self = &Self { collation: Collation::Plain, decoded: None, synonyms: None };
 
     /// Whether this is the standard order of terms.
     #[must_use]
@@ -61,6 +64,25 @@ impl Comparison {
     #[inline]
     pub fn is_order_of(&self, collation: &Collation) -> bool {
         self.decoded.is_none() && self.collation == *collation
+    }
+
+    /// Whether only decoding can find all values that equal this one.
+    #[must_use]
+    pub fn hides_synonyms_of(&self, value: TermRef<'_>) -> bool {
+        self.synonyms.is_some_and(|synonyms| synonyms.exist_for(value, &self.collation))
+    }
+
+    /// Adapts the comparison to a query that tests for equality with this value.
+    #[must_use]
+    pub fn for_operand(mut self, value: TermRef<'_>) -> Self {
+        if let Some(synonyms) = self.synonyms
+            && self.decoded_equality().is_none()
+            && self.hides_synonyms_of(value)
+        {
+            let compare = self.decoded.map_or(synonyms.compare, |decoded| decoded.compare);
+            self.decoded = Some(Decoded { compare, decides_equality: true });
+        }
+        self
     }
 
     /// The function that decides equality, unless the collation does.
@@ -96,6 +118,9 @@ impl Comparison {
             return self.compare(one, other).is_eq();
         }
         let collation = &self.collation;
+        if self.synonyms.is_some_and(|of| of.are_equal(collation.resolve(one), collation.resolve(other))) {
+            return true;
+        }
         if collation.is_plain_except_for_nil() {
             return equal(collation.resolve(one), collation.resolve(other), Keying::Numeric);
         }

@@ -117,7 +117,8 @@ impl Schema {
         &self.0.indexes
     }
 
-    pub(crate) fn unique_indexes(&self) -> impl Iterator<Item = &IndexId> {
+    #[doc(hidden)]
+    pub fn unique_indexes(&self) -> impl Iterator<Item = &IndexId> {
         self.0.indexes.iter().filter(|index| index.is_unique())
     }
 
@@ -136,7 +137,9 @@ impl Schema {
         id.is_unique() && !self.0.indexes.contains(id)
     }
 
-    pub(crate) fn duplicate_error(&self, id: &IndexId) -> TableError {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn duplicate_error(&self, id: &IndexId) -> TableError {
         let table = table_of_partition(self.name()).unwrap_or(self.name()).to_owned();
         TableError::Duplicate { table, index: IndexSpec::of(&self.0, id).name }
     }

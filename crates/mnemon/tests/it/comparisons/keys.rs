@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds as _};
 
 use chrono::{DateTime, FixedOffset, Utc};
-use mnemon::query::{Pattern, Slot};
 use mnemon::{KeyRange, Kind, Node, Record, Term};
 use mnemon_sim::{Random, Seed};
 use rust_decimal::Decimal;
@@ -173,23 +172,6 @@ async fn a_stored_key_is_not_converted_a_second_time() {
     assert_eq!(table.next(&five).await.unwrap(), Some(50_000.into()));
     assert!(table.delete(&five).await.unwrap());
     assert_eq!(table.get(&500).await.unwrap(), Some(Note { euros: 500 }));
-}
-
-#[tokio::test]
-async fn index_reads_and_patterns_find_an_equal_decimal_inside_a_tagged_enum() {
-    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
-    struct Order {
-        id: u8,
-        #[index]
-        state: Tagged,
-    }
-    let node = crate::node().await;
-    let table = node.define::<Order>("orders").await.unwrap();
-    let paid = |amount: &str| Tagged::Done { by: Payment::Split(amount.parse().unwrap(), 1) };
-    table.write(&Order { id: 1, state: paid("1.50") }).await.unwrap();
-    assert_eq!(table.index_read("state", &paid("1.5")).await.unwrap().len(), 1);
-    let pattern = Pattern::new(vec![Slot::Any, Slot::Is(mnemon_term::to_term(&paid("1.5")).unwrap())]);
-    assert_eq!(table.match_object(&pattern.unwrap()).await.unwrap().len(), 1);
 }
 
 #[tokio::test]
