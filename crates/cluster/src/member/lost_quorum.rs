@@ -189,7 +189,13 @@ impl GroupController {
         }
         // The nodes reply at different times, so one round could miss a replica that is moving between them.
         // If a second round gets the same replies, they were true when the main group was read.
-        let first_round = self.survey(group, &members).await;
+        let mut groups = main.groups();
+        let first_round = tokio::select! {
+            biased;
+            // A node that is loading replies late, and a failover must not wait for it.
+            () = async { drop(groups.wait_for(|all| all.get(&group) != Some(placed)).await) } => return Ok(None),
+            round = self.survey(group, &members) => round,
+        };
         let holdings = first_round.iter().cloned().collect::<Option<Vec<_>>>();
         let Some(holdings) = holdings.filter(|holdings| condition(holdings)) else { return Ok(None) };
         main.read().await.map_err(|cause| cause.to_string())?;

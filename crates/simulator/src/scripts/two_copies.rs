@@ -70,7 +70,9 @@ pub(crate) async fn check_slow_start(cluster: &Rc<Cluster>) {
     until(cluster, "the start", async || cluster.network.connect_locally(ABSENT, CLUSTER_PORT).is_some())
         .await;
     latency_ms.store(20_000, Relaxed);
-    timeout(Duration::from_secs(6), retry(cluster, WRITE)).await.expect("the other copy continues alone");
+    timeout(Duration::from_millis(4_500), retry(cluster, WRITE))
+        .await
+        .expect("the other copy continues alone");
 }
 
 /// Both nodes are stopped and started in turn, under writes to the scenario's tables.
