@@ -18,7 +18,7 @@ use crate::command::script::ScriptCall;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
-use crate::routing::run_across_groups;
+use crate::routing::{Routed, run_across_groups};
 use crate::session::{PendingReply, ScriptContext, TOO_MANY_CONFLICTS};
 
 /// Maximum run time of a script.
@@ -165,7 +165,7 @@ impl Run<'_> {
                     }
                     Attempt::Submitted(CommitResult::Ready(Err(TableError::Conflict)), ..) => {}
                     Attempt::Submitted(CommitResult::Ready(Err(error)), ..)
-                        if !matches!(error, TableError::CrossGroup(_)) =>
+                        if !matches!(error, TableError::CrossGroup(_) | TableError::Transforming(_)) =>
                     {
                         return Ok(error_reply::from_table_error(&error));
                     }
@@ -200,6 +200,10 @@ impl Run<'static> {
             Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
                 let command = find(request.as_args().name())?;
                 Some(run_across_groups(self.base.caller(&self.host), command, request.as_args()).await)
+            }
+            Err(TableError::Transforming(_)) if self.base.has_lost_replica(&self.host) => {
+                let command = find(request.as_args().name())?;
+                Some(Routed::new(self.base.caller(&self.host), command, request.as_args()).run().await)
             }
             Err(error) => Some(error_reply::from_table_error(&error)),
         }

@@ -49,6 +49,13 @@ impl ScriptContext<'_> {
         self.tracked.is_none() && self.may_cross_groups(host)
     }
 
+    /// Whether the database's replica has left this node, and no caller will route the commands elsewhere.
+    pub(crate) fn has_lost_replica(&self, host: &Host) -> bool {
+        self.tracked.is_none()
+            && self.reach.is_none()
+            && host.catalog.remote_group(&self.database.name()).is_some()
+    }
+
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {
         let Self { user, number, database, reach, version, speaks_cluster, tracked } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));

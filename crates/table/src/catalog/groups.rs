@@ -200,6 +200,10 @@ impl Catalog {
         let groups = self.groups.load();
         let has = |group: &Arc<dyn Group>, table| group.store().copy(table).is_ok();
         let group = groups.iter().find(|group| has(group, shared)).ok_or(StoreError::NoTable(shared))?;
+        // A replica that is being removed may never learn the outcome.
+        if self.places.lock().leaving.keys().any(|leaving| shared.is_in(*leaving)) {
+            return Err(StoreError::WriteLocked(shared));
+        }
         // A handle has the ID of its placeholder once its rows have left. Rows written there would be lost.
         let is_placeholder =
             |table: &TableId| group.store().copy(*table).is_ok_and(|copy| copy.is_placeholder());
