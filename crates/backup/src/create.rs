@@ -95,8 +95,8 @@ fn cancelled() -> BackupError {
 /// # use mnemon_store::SystemClock;
 ///
 /// let catalog = Catalog::local(Box::new(SystemClock));
-/// catalog.create(Schema::builder("t").build()?).await?;
-/// let moment = catalog.moment(60_000).await;
+/// catalog.admin().create(Schema::builder("t").build()?).await?;
+/// let moment = catalog.admin().moment(60_000).await;
 /// let source = Source { catalog: &catalog, moment: &moment, node: "shop1", id: [7; 16] };
 /// let (file, written) = write_backup(&source, None, "a.backup", Vec::new(), &Progress::default())?;
 /// assert_eq!(written.tables, 1);
@@ -208,7 +208,7 @@ pub struct Source<'a> {
 
 /// Opens a snapshot for a backup of the given tables, or of all tables.
 pub(crate) async fn open_snapshot(catalog: &Catalog, tables: Option<&[String]>) -> CatalogSnapshot {
-    catalog.moment_of(tables, SNAPSHOT_TTL_MS).await
+    catalog.admin().moment_of(tables, SNAPSHOT_TTL_MS).await
 }
 
 fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m TableSnapshot>, BackupError> {

@@ -47,7 +47,13 @@ impl OtherNode {
     /// # Errors
     /// `Table` if a member runs an older version.
     pub(crate) async fn all(catalog: &Catalog) -> Result<Vec<Self>, BackupError> {
-        Ok(catalog.backup_peers().await?.into_iter().map(|(name, peer)| Self { name, peer }).collect())
+        Ok(catalog
+            .admin()
+            .backup_peers()
+            .await?
+            .into_iter()
+            .map(|(name, peer)| Self { name, peer })
+            .collect())
     }
 
     pub(crate) fn is_reachable(&self) -> bool {

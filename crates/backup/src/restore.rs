@@ -65,8 +65,14 @@ pub async fn restore<R: Read + Send>(
     plan: &RestorePlan,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
-    restore_noting((catalog, &catalog.member_name().unwrap_or_default()), open, plan, progress, &NoJournal)
-        .await
+    restore_noting(
+        (catalog, &catalog.router().member_name().unwrap_or_default()),
+        open,
+        plan,
+        progress,
+        &NoJournal,
+    )
+    .await
 }
 
 /// Records the progress of an in-place restore for crash recovery. `begin` is called before a table is
@@ -112,10 +118,11 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     for name in names {
         // Records are verified against the current schema, which other nodes may have changed.
         if plan.mode_of(&name) != Mode::Skip
-            && !catalog.is_lost(&name)
-            && catalog.table_anywhere(&name).is_ok_and(|table| table.is_remote())
+            && !catalog.directory().is_lost(&name)
+            && catalog.directory().check_table(&name).is_ok()
+            && catalog.get(&name).is_ok_and(|table| table.is_remote())
         {
-            catalog.open_anywhere(&name).await?;
+            catalog.open(&name).await?;
         }
     }
     let homes = &Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?;
@@ -221,14 +228,17 @@ impl<R: Read> Run<'_, R> {
     async fn prepare(&mut self, table: BackedTable) -> Result<(BackedTable, Mode, Action), BackupError> {
         let (table, mode) = self.homes.adapt(self.catalog, self.reader.label(), table, self.plan)?;
         if mode != Mode::Skip {
-            let dropped = self.catalog.drop_if_lost(table.name()).await;
+            let dropped = self.catalog.admin().drop_if_lost(table.name()).await;
             if matches!(dropped, Ok(true) | Err(TableError::OutcomeUnknown(_))) {
                 self.filling = Filling::ByCommits;
             }
             dropped?;
         }
-        if mode != Mode::Skip && table.database && self.catalog.should_place_database(&table.schema).await {
-            self.catalog.place_database(&table.schema).await?;
+        if mode != Mode::Skip
+            && table.database
+            && self.catalog.admin().should_place_database(&table.schema).await
+        {
+            self.catalog.admin().place_database(&table.schema).await?;
         }
         decide(self.catalog, &table, mode).map(|action| (table, mode, action))
     }
@@ -237,23 +247,27 @@ impl<R: Read> Run<'_, R> {
     fn is_half_filled(&self, name: &str) -> bool {
         match self.filling {
             Filling::Separately => false,
-            Filling::UnderLock => self.catalog.table(name).is_ok_and(|table| table.is_write_locked()),
+            Filling::UnderLock => {
+                self.catalog.directory().replica(name).is_ok_and(|table| table.is_write_locked())
+            }
             Filling::ByCommits => true,
         }
     }
 
     async fn fill_aside(&mut self, table: &BackedTable, action: &Action) -> Result<u64, BackupError> {
-        if let Some(replacement) = self.catalog.replace_rows(&table.schema, RestoreInto::NewTable).await? {
+        if let Some(replacement) =
+            self.catalog.admin().replace_rows(&table.schema, RestoreInto::NewTable).await?
+        {
             return self.replace(replacement, table, action).await;
         }
-        let mut bulk_load = self.catalog.bulk_load_aside(table.schema.clone()).await?;
+        let mut bulk_load = self.catalog.admin().bulk_load_aside(table.schema.clone()).await?;
         if bulk_load.is_elsewhere() {
             // The table was created empty on its nodes, and is already visible.
             let action =
                 Action::InPlace { clear: true, schema: Box::new(Schema::clone(&bulk_load.table().schema())) };
             drop(bulk_load);
             let filled = self.fill_in_place(table, &action, true).await;
-            if filled.is_err() && self.catalog.drop_table(table.name()).await.is_ok() {
+            if filled.is_err() && self.catalog.admin().drop_table(table.name()).await.is_ok() {
                 self.filling = Filling::Separately;
             }
             return filled;
@@ -289,17 +303,17 @@ impl<R: Read> Run<'_, R> {
         let into = if clear { RestoreInto::EmptyTable } else { RestoreInto::PresentRows };
         if let Action::InPlace { schema, .. } = action
             && !self.partitions.contains_key(table.name())
-            && let Some(replacement) = self.catalog.replace_rows(schema, into).await?
+            && let Some(replacement) = self.catalog.admin().replace_rows(schema, into).await?
         {
             return self.replace(replacement, table, action).await;
         }
         if let Action::InPlace { schema, .. } = action
-            && let Some(mut successor) = self.catalog.bulk_load_successor(schema, !clear).await?
+            && let Some(mut successor) = self.catalog.admin().bulk_load_successor(schema, !clear).await?
         {
             let rows = self.fill(&mut successor, table, action).await?;
             return Ok(successor.finish().await.map(|_| rows)?);
         }
-        let mut bulk_load = self.catalog.bulk_load_in_place(table.name()).await?;
+        let mut bulk_load = self.catalog.admin().bulk_load_in_place(table.name()).await?;
         let has_attributes = |schema: &Schema| {
             let present = bulk_load.table().schema();
             present.has_records_of(schema)

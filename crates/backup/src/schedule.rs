@@ -59,7 +59,7 @@ impl Backups {
 
     pub(crate) async fn wait_for_cluster(&self, schedule: Schedule) {
         let until = Instant::now() + CLUSTER_WAIT_TIMEOUT.min(schedule.every);
-        while self.catalog().awaits_groups() && Instant::now() < until {
+        while self.catalog().directory().awaits_groups() && Instant::now() < until {
             tokio::time::sleep(CLUSTER_POLL).await;
         }
     }
@@ -133,7 +133,7 @@ impl Backups {
                 let mut tables = listed.header.map(|header| header.meta.tables).unwrap_or_default();
                 tables.retain(|name| {
                     node_of_label(name).is_some()
-                        || !matches!(own.catalog().table_anywhere(name), Err(TableError::NoTable(_)))
+                        || !matches!(own.catalog().get(name), Err(TableError::NoTable(_)))
                 });
                 (listed.name, tables)
             };

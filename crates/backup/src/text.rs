@@ -157,10 +157,10 @@ pub fn database_schema(name: &str) -> Schema {
 /// # use mnemon_term::{Record, Term};
 /// # let catalog = Catalog::local(Box::new(SystemClock));
 /// # let schema = Schema::builder("t").attribute("id", AttributeType::Int).attribute("name", AttributeType::String);
-/// let table = catalog.create(schema.build()?).await?;
+/// let table = catalog.admin().create(schema.build()?).await?;
 /// table.write(Record::new(&[Term::from(1), Term::from("Ada, \"Countess\"")])?.as_ref()).await?;
 ///
-/// let moment = catalog.moment(60_000).await;
+/// let moment = catalog.admin().moment(60_000).await;
 /// let mut text = Vec::new();
 /// export(&moment, &moment.tables()[0], TextFormat::Csv, &mut text, &Progress::default())?;
 /// assert_eq!(String::from_utf8_lossy(&text), "id,name\n1,\"Ada, \"\"Countess\"\"\"\n");

@@ -38,9 +38,9 @@ pub enum Rewritten {
 /// # use mnemon_store::SystemClock;
 /// # use mnemon_term::{Record, Term};
 /// # let catalog = Catalog::local(Box::new(SystemClock));
-/// # let table = catalog.create(Schema::builder("t").build()?).await?;
+/// # let table = catalog.admin().create(Schema::builder("t").build()?).await?;
 /// # table.write(Record::new(&[Term::from(1), Term::from("a")])?.as_ref()).await?;
-/// # let moment = catalog.moment(60_000).await;
+/// # let moment = catalog.admin().moment(60_000).await;
 /// # let source = Source { catalog: &catalog, moment: &moment, node: "n", id: [7; 16] };
 /// # let (file, _) = write_backup(&source, None, "a.backup", Vec::new(), &Progress::default())?;
 /// let mut keys = Vec::new();

@@ -56,7 +56,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
             protected: settings.clients.has_password(),
             data: settings.directory(),
             loading: node.catalog().loading().len(),
-            awaits_cluster: node.catalog().awaits_groups(),
+            awaits_cluster: node.catalog().directory().awaits_groups(),
         };
         announce(node.name(), &listeners);
         systemd::ready();

@@ -74,6 +74,7 @@ mod supervision;
 mod survey;
 mod tasks;
 mod timeouts;
+mod view;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -90,7 +91,7 @@ use mnemon_replica::{GroupDirectory, Timing};
 #[cfg(feature = "resp")]
 use mnemon_resp::Host;
 use mnemon_table::router::Transport;
-use mnemon_table::{Catalog, Placer};
+use mnemon_table::{Catalog, GroupAllocator};
 use tokio::sync::watch;
 
 use crate::error::Error;
@@ -225,11 +226,11 @@ impl Cluster {
         let path = data.join(DIRECTORY);
         let Some(listen) = settings.address else {
             check_standalone(&path)?;
-            catalog.groups_are_here();
+            catalog.admin().groups_are_here();
             return Ok(None);
         };
         let highest_level = format_level::highest_level(settings.max_format_level)?;
-        catalog.hold_empty_databases();
+        catalog.write_directory().hold_empty_databases();
         let directory = open_directory(path.clone()).await?;
         let (node, secret) = (NodeId(directory.node()), secrets::from_settings(&settings));
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
@@ -238,7 +239,7 @@ impl Cluster {
         let advertised = settings.advertise.clone().unwrap_or_else(|| address.to_string());
         let peers =
             Arc::new(Peers::new(links.clone(), node, beacon.clone()).with_highest_level(highest_level));
-        catalog.expect_groups();
+        catalog.write_directory().expect_groups();
         catalog.set_default_placement(settings.copies.clone());
         let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
@@ -257,8 +258,8 @@ impl Cluster {
             timeouts: Arc::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
-        let placer = Arc::downgrade(&tables) as Weak<dyn Placer>;
-        catalog.router().connect(placer, Arc::downgrade(&tables) as Weak<dyn Transport>);
+        let allocator = Arc::downgrade(&tables) as Weak<dyn GroupAllocator>;
+        catalog.connect(allocator, Arc::downgrade(&tables) as Weak<dyn Transport>);
         let group = settings.join.iter().find_map(|word| multicast_group(word)?.ok());
         let answering = beacon.zip(group).map(|(beacon, group)| (beacon, group, advertised.clone()));
         let entering = Entering {
@@ -440,7 +441,7 @@ impl Cluster {
         if let Err(stopped) = mnemon_platform::spawn_blocking(move || close_all(&copies)).await {
             tracing::error!(cause = %stopped, "the replicated tables were not closed cleanly");
         }
-        self.catalog.remove_groups();
+        self.catalog.write_directory().remove_groups();
         self.links.shutdown().await;
         if *self.status.state.borrow() == State::Left {
             let path = std::mem::take(&mut self.path);

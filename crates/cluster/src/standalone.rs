@@ -58,7 +58,7 @@ impl Cluster {
         if mnemon_disc::volume::current().exists(&data.join(DIRECTORY)) {
             return Err(Error::Cluster(FOREIGN_DIRECTORY.to_owned()));
         }
-        catalog.groups_are_here();
+        catalog.admin().groups_are_here();
         Ok(None)
     }
 

@@ -185,7 +185,7 @@ impl Peer {
         let mut refused = self.monitors.add(from, target, reference, |name| self.service.exists(name));
         if refused.is_some() && catalog.has_groups() {
             let is_behind =
-                !matches!(timeout(CATCH_UP_TIMEOUT, catalog.catch_up_on_tables()).await, Ok(Ok(())));
+                !matches!(timeout(CATCH_UP_TIMEOUT, catalog.router().catch_up_on_tables()).await, Ok(Ok(())));
             refused =
                 self.monitors.add(from, target, reference, |name| is_behind || self.service.exists(name));
         }
@@ -270,7 +270,7 @@ mod tests {
 
     async fn service() -> Arc<Service> {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
-        catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
         let tables = Tables {
             catalog,
             rights: Arc::new(Everything),
@@ -364,7 +364,7 @@ mod tests {
         );
         let (_, ended) = served(&service, &cast).await;
         assert!(matches!(ended, ExitReason::Normal));
-        assert_eq!(service.tables.catalog.table("t").unwrap().size(), 1);
+        assert_eq!(service.tables.catalog.directory().replica("t").unwrap().size(), 1);
     }
 
     proptest! {

@@ -32,14 +32,14 @@ pub(crate) async fn request(
         ("system_info", []) => return system_info(tables).map(Some),
         ("create_table", [name]) => create(tables, name, &Term::list([])).await?,
         ("create_table", [name, options]) => create(tables, name, options).await?,
-        ("delete_table", [name]) => catalog.drop_table(&tables.writable_name(name)?).await?,
+        ("delete_table", [name]) => catalog.admin().drop_table(&tables.writable_name(name)?).await?,
         ("add_table_index", [name, attribute]) => {
             let (name, attribute) = (tables.writable_name(name)?, parse_name(attribute, "an attribute")?);
-            catalog.add_table_index(&name, &attribute).await?;
+            catalog.admin().add_table_index(&name, &attribute).await?;
         }
         ("del_table_index", [name, attribute]) => {
             let (name, attribute) = (tables.writable_name(name)?, parse_name(attribute, "an attribute")?);
-            catalog.del_table_index(&name, &attribute).await?;
+            catalog.admin().del_table_index(&name, &attribute).await?;
         }
         ("wait_for_tables", [Term::List(names), timeout_ms]) => {
             let names: Vec<String> =
@@ -55,7 +55,7 @@ pub(crate) async fn request(
 
 /// The tables that Erlang nodes may use, whether local or remote.
 fn names(tables: &Tables) -> Term {
-    let mut names = tables.catalog.table_names();
+    let mut names = tables.catalog.directory().table_names();
     names.retain(|name| tables.has_any_access(name));
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
@@ -68,9 +68,9 @@ fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
     }
     let list = |names: Vec<String>| Term::list(names.into_iter().map(Term::from));
     Ok(Answer::value(&Term::map([
-        (Term::atom("name"), Term::from(tables.catalog.member_name())),
-        (Term::atom("nodes"), list(tables.catalog.member_names())),
-        (Term::atom("running"), list(tables.catalog.reachable_members())),
+        (Term::atom("name"), Term::from(tables.catalog.router().member_name())),
+        (Term::atom("nodes"), list(tables.catalog.router().member_names())),
+        (Term::atom("running"), list(tables.catalog.router().reachable_members())),
     ])))
 }
 
@@ -78,7 +78,7 @@ async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), Erro
     let name = tables.writable_name(name)?;
     tables.check_memory()?;
     let builder = with_options(tables.catalog.schema(name), options)?;
-    tables.catalog.create_anywhere(builder.build()?).await?;
+    tables.catalog.admin().create_anywhere(builder.build()?).await?;
     Ok(())
 }
 
@@ -214,7 +214,7 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
 /// # Errors
 /// `NoTable` or `NoQuorum` for a remote or partitioned table.
 pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, TableError> {
-    let table = catalog.open_anywhere(name).await?;
+    let table = catalog.open(name).await?;
     let info = table.info_anywhere().await?;
     let schema = table.schema();
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));
@@ -223,13 +223,13 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
     let indexes = schema.index_specs();
     let replica =
         |node: Option<String>, storage: Storage| Term::tuple([Term::from(node), word(storage.to_string())]);
-    let replicas = match catalog.replicas_of_table(name) {
+    let replicas = match catalog.directory().replicas_of_table(name) {
         Ok(replicas) => Term::list(replicas.into_iter().map(|(node, storage)| replica(Some(node), storage))),
         // Any node can have a partition.
-        Err(_) if catalog.is_replicated(name) => {
-            Term::list(catalog.member_names().into_iter().map(|node| replica(Some(node), schema.storage())))
-        }
-        Err(_) => Term::list([replica(catalog.member_name(), schema.storage())]),
+        Err(_) if catalog.directory().is_replicated(name) => Term::list(
+            catalog.router().member_names().into_iter().map(|node| replica(Some(node), schema.storage())),
+        ),
+        Err(_) => Term::list([replica(catalog.router().member_name(), schema.storage())]),
     };
     let facts = [
         ("replicas", replicas),
@@ -239,7 +239,7 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
         ("index", atoms(indexes.iter().map(|index| &*index.name).collect())),
         ("access_mode", word(schema.access().to_string())),
         ("storage", word(schema.storage().to_string())),
-        ("copies", Term::from(catalog.current_placement(&schema).to_string().as_str())),
+        ("copies", Term::from(catalog.directory().current_placement(&schema).to_string().as_str())),
         ("load_order", Term::Int(schema.load_order().into())),
         ("size", number(info.size)),
         ("memory_bytes", number(info.memory_bytes)),

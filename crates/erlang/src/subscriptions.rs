@@ -136,7 +136,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_subscription_needs_read_permission_and_expires_when_idle() {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
-        catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
         let (attempts, subscriptions) = (Arc::default(), Arc::default());
         let mut tables = Tables {
             catalog,

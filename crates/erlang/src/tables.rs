@@ -72,8 +72,7 @@ impl Tables {
     /// Whether the table exists, so that its name counts as a registered process. Always `true` if the caller
     /// has no access to the table, to avoid revealing whether it exists.
     pub(crate) fn exists(&self, table: &str) -> bool {
-        !self.has_any_access(table)
-            || !matches!(self.catalog.table_anywhere(table), Err(TableError::NoTable(_)))
+        !self.has_any_access(table) || !matches!(self.catalog.get(table), Err(TableError::NoTable(_)))
     }
 
     /// Whether the caller has any access to the table.
@@ -160,7 +159,8 @@ impl Tables {
     }
 
     fn open(&self, name: &str) -> Result<Arc<Table>, ErrorReply> {
-        let table = self.catalog.table_anywhere(name)?;
+        self.catalog.directory().check_table(name)?;
+        let table = self.catalog.get(name)?;
         if table.is_database() {
             let cause = "the databases db0…db15 hold Redis keys and cannot be accessed as records";
             return Err(TableError::Unsupported { table: name.to_owned(), cause }.into());
@@ -189,7 +189,7 @@ impl Tables {
             if !may_lag || !matches!(&result, Err(refusal) if refusal.reason == Reason::NoTable) {
                 return result;
             }
-            self.catalog.catch_up_on_tables().await?;
+            self.catalog.router().catch_up_on_tables().await?;
             may_lag = false;
         }
     }

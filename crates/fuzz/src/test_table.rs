@@ -15,7 +15,7 @@ pub(crate) fn table(schema: Schema) -> Arc<Table> {
     config.shards = 2;
     config.hash_seed = [1, 2, 3, 4];
     let catalog = Catalog::with_replica(config, |config| Arc::new(LocalReplica::new(Store::new(config))));
-    at_once(catalog.create(schema)).expect("the schema is valid and the catalog is empty")
+    at_once(catalog.admin().create(schema)).expect("the schema is valid and the catalog is empty")
 }
 
 /// Returns the output of a future that is immediately ready, such as an operation on a local table.

@@ -159,7 +159,7 @@ pub(crate) async fn export_table(
         return refusal(&cause.into());
     }
     let catalog = shared.node.catalog().clone();
-    let moment = catalog.moment_of(Some(std::slice::from_ref(&name)), SNAPSHOT_TTL_MS).await;
+    let moment = catalog.admin().moment_of(Some(std::slice::from_ref(&name)), SNAPSHOT_TTL_MS).await;
     let table = match moment.table(&catalog, &name) {
         Ok(table) => table.clone(),
         Err(cause) => return refusal(&cause.into()),
@@ -196,8 +196,8 @@ pub(crate) async fn import_table(
     }
     // Refresh the schema, which other nodes may have changed. An error is ignored here, because the next
     // access to the table reports it.
-    drop(shared.node.catalog().open_anywhere(&name).await);
-    let table = match check_whole(&name).and_then(|()| shared.node.catalog().table_as_whole(&name)) {
+    drop(shared.node.catalog().open(&name).await);
+    let table = match check_whole(&name).and_then(|()| shared.node.catalog().get(&name)) {
         Ok(table) => table,
         Err(cause) => return refusal(&cause.into()),
     };

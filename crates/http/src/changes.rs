@@ -14,7 +14,7 @@ use crate::route::{Shared, json};
 
 /// `GET /api/v1/changes`
 pub(crate) async fn list(State(shared): State<Shared>) -> Response {
-    let failed = shared.node.catalog().failed_jobs().into_iter().map(show).collect();
+    let failed = shared.node.catalog().admin().failed_jobs().into_iter().map(show).collect();
     json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()), failed })
 }
 
@@ -30,8 +30,9 @@ pub(crate) async fn cancel(
         return refused.into_response();
     }
     let (node, request) = (shared.node.clone(), format!("cancel-change?{table}"));
-    let is_unconfirmed =
-        || node.catalog().changes().iter().any(|change| change.table == table && !change.is_cancelled);
+    let is_unconfirmed = || {
+        node.catalog().admin().changes().iter().any(|change| change.table == table && !change.is_cancelled)
+    };
     let cancelling = tokio::spawn(async move {
         let (name, _) = peers::take_node(&query.unwrap_or_default())?;
         let name = name.unwrap_or_else(|| shared.node.name().to_owned());
@@ -52,7 +53,7 @@ pub(crate) async fn cancel(
 
 /// Handles the query `cancel-change?TABLE` from this or another node.
 pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Result<String, Failure> {
-    let cancelled = node.catalog().cancel_change(table).await.map_err(|cause| refused(&cause))?;
+    let cancelled = node.catalog().admin().cancel_change(table).await.map_err(|cause| refused(&cause))?;
     // Serialising two booleans cannot fail.
     Ok(serde_json::to_string(&api::Cancelled { cancelled, ended: true }).unwrap_or_default())
 }
@@ -69,7 +70,7 @@ fn refused(cause: &TableError) -> Failure {
 
 /// The running and queued changes.
 pub(crate) fn shown(catalog: &Catalog) -> Vec<api::Change> {
-    catalog.changes().into_iter().map(show).collect()
+    catalog.admin().changes().into_iter().map(show).collect()
 }
 
 fn show(change: TableChange) -> api::Change {

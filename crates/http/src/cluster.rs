@@ -13,7 +13,10 @@ use crate::{api, peers};
 pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
     json(
         StatusCode::OK,
-        &api::Nodes { nodes: shared.node.nodes(), format_level: shared.node.catalog().format_level() },
+        &api::Nodes {
+            nodes: shared.node.nodes(),
+            format_level: shared.node.catalog().router().format_level(),
+        },
     )
 }
 

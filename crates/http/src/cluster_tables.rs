@@ -51,7 +51,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
         tables.retain(|name, _| parts.contains(name));
     }
     let reports = tables.iter().map(|(name, table)| {
-        let holders = catalog.holders(table);
+        let holders = catalog.groups().holders(table);
         CopyReport {
             summary: show::summary(table),
             storage: table.schema().storage().to_string(),
@@ -83,7 +83,7 @@ fn describe_layout(catalog: &Catalog, name: &str, nodes: usize) -> String {
             format!("{} partitions, {}", layout.count, copies(layout.copies.into())),
             Some(layout.consistency),
         ),
-        None => (copies(nodes), catalog.table_as_whole(name).ok().map(|table| table.schema().consistency())),
+        None => (copies(nodes), catalog.get(name).ok().map(|table| table.schema().consistency())),
     };
     if consistency == Some(Consistency::Eventual) { text + ", eventual" } else { text }
 }
@@ -131,7 +131,7 @@ impl Reports {
             sum.evicted += summary.evicted;
         }
         if sum.kind.is_empty()
-            && let Ok(table) = catalog.table_as_whole(name)
+            && let Ok(table) = catalog.get(name)
         {
             sum.kind = table.kind().as_str().to_owned();
         }
@@ -160,8 +160,8 @@ impl Reports {
     pub(crate) fn list(&self, node: &dyn MonitoredNode, caller: &Caller) -> Vec<ClusterTableSummary> {
         let catalog = node.catalog();
         let mut names: BTreeSet<String> =
-            self.shared.keys().cloned().chain(catalog.remote_tables()).collect();
-        names.retain(|name| !catalog.is_partition(name));
+            self.shared.keys().cloned().chain(catalog.directory().remote_tables()).collect();
+        names.retain(|name| !catalog.directory().is_partition(name));
         let local = self.local.iter().filter(|(_, copy)| !names.contains(&copy.summary.name));
         let local = local.map(|(from, copy)| ClusterTableSummary {
             summary: copy.summary.clone(),
@@ -191,7 +191,7 @@ impl Reports {
 
     pub(crate) fn table(&self, node: &dyn MonitoredNode, name: &str) -> Option<api::ClusterTable> {
         let catalog = node.catalog();
-        if !self.shared.contains_key(name) && catalog.group_of(name).is_none() {
+        if !self.shared.contains_key(name) && catalog.directory().group_of(name).is_none() {
             let (own, copy) = self.local.iter().find(|(from, _)| from == node.name())?;
             let replicas = vec![api::Replica { node: own.clone(), rows: Some(copy.summary.rows) }];
             let placement = vec![api::ReplicaSet { name: name.to_owned(), leader: None, replicas }];
@@ -201,7 +201,7 @@ impl Reports {
         // outdated.
         let mut table = match self.best(name) {
             Some(copy) => copy.details.clone()?,
-            None => show::details(catalog, &*catalog.table_as_whole(name).ok()?),
+            None => show::details(catalog, &*catalog.get(name).ok()?),
         };
         let sum = self.sum(catalog, name);
         (table.summary, table.is_partial) = (sum.summary, !sum.is_complete);

@@ -57,11 +57,11 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
     cluster::write_cluster_metrics(node, &mut text);
     table_latency::write_table_latencies(node.catalog(), &mut text);
     write_commit_metrics(node, &mut text);
-    write_table_metrics(&node.catalog().tables_here(), &mut text);
+    write_table_metrics(&node.catalog().directory().tables_here(), &mut text);
     write_damage_metrics(node.catalog(), &mut text);
     let help = "Running or queued table changes: index builds, transforms, and moves between RAM and disk.";
     // Every node lists all jobs, but counts only its own.
-    let changes = node.catalog().changes();
+    let changes = node.catalog().admin().changes();
     let own =
         changes.iter().filter(|change| change.job.is_none() || change.node.as_deref() == Some(node.name()));
     text.single("mnemon_table_changes", Kind::Gauge, help, own.count());

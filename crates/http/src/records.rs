@@ -62,10 +62,10 @@ pub(crate) async fn list(
 async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records, TableError> {
     catalog.catch_up_if_unknown(name).await?;
     let unsupported = |cause| TableError::Unsupported { table: name.to_owned(), cause };
-    if catalog.routed_table(name)?.is_database() {
+    if catalog.get(name)?.is_database() {
         return Err(unsupported("a Redis database has no records; use SCAN"));
     }
-    let table = catalog.open_anywhere(name).await?;
+    let table = catalog.open(name).await?;
     let schema = Arc::clone(&table.schema());
     let query = Query::from_json(wanted.condition.as_deref().unwrap_or("{}").as_bytes(), &schema)?;
     let (count, is_descending) = (wanted.end() + 1, wanted.descending.is_some());

@@ -97,7 +97,8 @@ pub(crate) async fn table(
         return backups::refusal(&cause.into());
     }
     let catalog = shared.node.catalog();
-    let is_elsewhere = catalog.remote_group(&name).is_some() || show::partitions(catalog, &name).is_some();
+    let is_elsewhere =
+        catalog.directory().remote_group(&name).is_some() || show::partitions(catalog, &name).is_some();
     let reports = if is_elsewhere { Some(Reports::gather(&shared.node, &name).await) } else { None };
     run_blocking(shared.node, move |node| {
         let found = match reports {
@@ -113,7 +114,7 @@ pub(crate) async fn table(
 
 /// The response for a table that this node cannot describe. A starting node may not have received it yet.
 pub(crate) fn missing_table(catalog: &Catalog, name: &str) -> Response {
-    if catalog.awaits_groups() || catalog.group_of(name).is_some() {
+    if catalog.directory().awaits_groups() || catalog.directory().group_of(name).is_some() {
         return backups::refusal(&TableError::Loading { table: name.to_owned(), percent: 0 }.into());
     }
     let message = format!(

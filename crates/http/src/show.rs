@@ -24,7 +24,7 @@ const PAGE_MAX: usize = 10_000;
 /// `/api/v1/status`. O(tables × shards).
 pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
     let catalog = node.catalog();
-    let tables: Vec<TableInfo> = catalog.tables_here().iter().map(|table| table.info()).collect();
+    let tables: Vec<TableInfo> = catalog.directory().tables_here().iter().map(|table| table.info()).collect();
     let checks = node.checks();
     let ready = checks.iter().all(|check| check.failure.is_none() || check.weight == Weight::Notice);
     let failures: Vec<String> = checks
@@ -117,7 +117,7 @@ fn disc(facts: DiscStatistics) -> api::Disc {
 /// 400.
 pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> Result<api::Tables, Refused> {
     let page = Page::read(query)?;
-    let mut tables = node.catalog().tables_here();
+    let mut tables = node.catalog().directory().tables_here();
     tables.retain(|table| node.may_read(&caller.user, &table.name()));
     tables.sort_by_key(|table| table.name());
     let from = page.after.map_or(0, |after| tables.partition_point(|table| table.name() <= after));
@@ -130,15 +130,15 @@ pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> 
 /// `/api/v1/tables/NAME`, for a table with a local replica. The result is partial if the replica has just been
 /// removed. Looking up an unused database does not create it.
 pub(crate) fn table(catalog: &Catalog, name: &str) -> Option<api::Table> {
-    let here = catalog.tables_here().into_iter().find(|table| table.name() == name);
-    let table = here.or_else(|| catalog.group_of(name).and_then(|_| catalog.table_as_whole(name).ok()))?;
+    let here = catalog.directory().tables_here().into_iter().find(|table| table.name() == name);
+    let table = here.or_else(|| catalog.directory().group_of(name).and_then(|_| catalog.get(name).ok()))?;
     Some(api::Table { is_partial: table.is_remote(), ..details(catalog, &table) })
 }
 
 /// How a table or database is partitioned, if it is.
 pub(crate) fn partitions(catalog: &Catalog, name: &str) -> Option<Arc<Partitioned>> {
     database_number(name)
-        .map_or_else(|| catalog.partitioned_table(name), |number| catalog.partitioned(number))
+        .map_or_else(|| catalog.directory().partitioned_table(name), |number| catalog.partitioned(number))
 }
 
 pub(crate) fn is_writable(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> bool {
@@ -160,7 +160,7 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
         access: if schema.access() == AccessMode::ReadOnly { "ro" } else { "rw" }.to_owned(),
         storage: schema.storage().to_string(),
         copies: layout.map_or_else(
-            || catalog.current_placement(&schema).to_string(),
+            || catalog.directory().current_placement(&schema).to_string(),
             |layout| layout.copies.to_string(),
         ),
         eventual: layout.map_or(schema.consistency(), |layout| layout.consistency) == Consistency::Eventual,

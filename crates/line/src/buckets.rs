@@ -129,7 +129,7 @@ impl Buckets {
                 Some(Bucket::Process(Agent::<BucketState>::of(server)))
             }
             Backing::Table(catalog) => {
-                let table = catalog.table_anywhere(&table_name(name)?).ok()?;
+                let table = catalog.get(&table_name(name)?).ok()?;
                 Some(Bucket::Table(table, self.0.max_keys))
             }
         }
@@ -144,7 +144,7 @@ impl Buckets {
             return Err(BucketError::NotFound);
         };
         catalog.catch_up_if_unknown(&table).await?;
-        Ok(Bucket::Table(catalog.table_anywhere(&table)?, self.0.max_keys))
+        Ok(Bucket::Table(catalog.get(&table)?, self.0.max_keys))
     }
 
     pub(crate) fn supervisor(&self) -> mnemon_otp::Result<DynamicSupervisor> {

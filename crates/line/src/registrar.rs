@@ -141,7 +141,7 @@ impl Registrar {
         let schema = self.buckets.0.copies.iter().cloned().fold(schema, SchemaBuilder::placement);
         let schema = self.buckets.0.partitions.into_iter().fold(schema, SchemaBuilder::partitioned);
         let schema = schema.build().map_err(|cause| refused(cause.to_string()))?;
-        match catalog.create_anywhere(schema).await {
+        match catalog.admin().create_anywhere(schema).await {
             Ok(_) | Err(TableError::TableExists(_)) => self.announce_table_changes(catalog),
             Err(cause) => return Err(refused(cause.to_string())),
         }
@@ -153,7 +153,7 @@ impl Registrar {
         let bucket = |table: String| {
             let name: Bytes = table.strip_prefix(TABLE_PREFIX)?.as_bytes().into();
             // `lasting_id` does not change when a table is moved, so a move is not mistaken for a new bucket.
-            let id = match catalog.table_anywhere(&table) {
+            let id = match catalog.get(&table) {
                 Ok(table) => table.lasting_id(),
                 // The table may have no handle while its move is being applied.
                 Err(_) => *self.buckets.0.announced_tables.lock().get(&name)?,
@@ -194,7 +194,7 @@ impl Registrar {
 
 /// Returns the names of the tables that back buckets, including remote and partitioned tables.
 fn tables(catalog: &Catalog) -> impl Iterator<Item = String> {
-    catalog.table_names().into_iter().filter(|name| name.starts_with(TABLE_PREFIX))
+    catalog.directory().table_names().into_iter().filter(|name| name.starts_with(TABLE_PREFIX))
 }
 
 /// Starts a linked process that notifies the registrar whenever tables are created or dropped.

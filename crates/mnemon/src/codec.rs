@@ -256,7 +256,7 @@ fn may_have_older_readers(catalog: &Weak<Catalog>) -> bool {
     const UNDEFINED_FORMAT_LEVEL: u16 = 18;
     catalog
         .upgrade()
-        .and_then(|catalog| catalog.format_level())
+        .and_then(|catalog| catalog.router().format_level())
         .is_some_and(|level| level < UNDEFINED_FORMAT_LEVEL)
 }
 

@@ -31,8 +31,8 @@ use tokio::sync::{Mutex, oneshot, watch};
 use crate::decode_sample::DecodeSample;
 use crate::field_info::fields_of;
 use crate::layout::{fits, with_fields};
-use crate::spans;
 use crate::table::{Table, TableBuilder, collated, create};
+use crate::{Durability, Storage, spans};
 use servers::Addresses;
 
 /// A Mnemon instance running inside this program. Cheap to clone; all clones refer to the same node.
@@ -253,7 +253,10 @@ impl Node {
     /// attributes; [`Error::Unsupported`] for `db0`…`db15`, which hold strings and hashes instead of records.
     /// [`Error::Loading`] while this node is receiving its replica, which `wait_for_tables` waits for.
     pub fn table<T: Serialize + DeserializeOwned>(&self, name: &str) -> Result<Table<T>, Error> {
-        let table = self.0.catalog.table_unless_arriving(name)?;
+        let directory = self.0.catalog.directory();
+        directory.check_table(name)?;
+        directory.check_arrived(name)?;
+        let table = self.0.catalog.get(name)?;
         if table.is_database() {
             let cause = "the databases db0…db15 hold strings and hashes, not records; use `create_table` to create a table for records";
             return Err(Error::Unsupported { table: name.to_owned(), cause });
@@ -282,7 +285,7 @@ impl Node {
     /// partitioned tables are included.
     #[must_use]
     pub fn table_names(&self) -> Vec<String> {
-        self.0.catalog.table_names()
+        self.0.catalog.directory().table_names()
     }
 
     /// Drops a table and all its records. Its handles then return [`Error::NoTable`], and its subscriptions
@@ -292,14 +295,14 @@ impl Node {
     /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(name).await?;
-        spans::slow("drop_table", Some(name), self.0.catalog.drop_table(name)).await
+        spans::slow("drop_table", Some(name), self.0.catalog.admin().drop_table(name)).await
     }
 
     /// Returns the table changes that are running or queued on this node, and the jobs of the whole cluster,
     /// with their progress.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
-        self.0.catalog.changes()
+        self.0.catalog.admin().changes()
     }
 
     /// Cancels a table's running changes and waits for them to stop. Returns `true` if a change was rolled
@@ -309,7 +312,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoChange`].
     pub async fn cancel_change(&self, table: &str) -> Result<bool, Error> {
-        spans::slow("cancel_change", Some(table), self.0.catalog.cancel_change(table)).await
+        spans::slow("cancel_change", Some(table), self.0.catalog.admin().cancel_change(table)).await
     }
 
     /// Makes a table read-only, or writable again.
@@ -318,7 +321,8 @@ impl Node {
     /// [`Error::NoTable`].
     pub async fn set_access(&self, table: &str, access: AccessMode) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("set_access", Some(table), self.0.catalog.change_table_access_mode(table, access)).await
+        spans::slow("set_access", Some(table), self.0.catalog.admin().change_table_access_mode(table, access))
+            .await
     }
 
     /// Sets or removes the time to live of a table's future writes. Existing records keep their expiry. `ttl` is rounded
@@ -333,7 +337,28 @@ impl Node {
         spans::slow(
             "set_ttl",
             Some(table),
-            self.0.catalog.change_table_ttl(table, ttl.map(crate::table::to_ms)),
+            self.0.catalog.admin().change_table_ttl(table, ttl.map(crate::table::to_ms)),
+        )
+        .await
+    }
+
+    /// Changes the storage of a table while it is in use, like Mnesia's `change_table_copy_type`. `durability` applies
+    /// to a local table on disk. While a local table moves to or from [`Storage::DiscOnly`], its writes fail with
+    /// [`Error::Transforming`].
+    ///
+    /// # Errors
+    /// [`Error::NoTable`]; [`Error::Unsupported`] without a data directory; [`Error::BadSchema`] if the new storage does
+    /// not support the table's bounds.
+    pub async fn change_table_storage(
+        &self,
+        table: &str,
+        storage: Storage,
+        durability: Durability,
+    ) -> Result<(), Error> {
+        spans::slow(
+            "change_table_storage",
+            Some(table),
+            self.0.catalog.admin().change_table_storage(table, storage, durability),
         )
         .await
     }
@@ -353,7 +378,7 @@ impl Node {
         spans::slow(
             "set_bounds",
             Some(table),
-            self.0.catalog.change_table_bounds(table, max_entries, max_bytes),
+            self.0.catalog.admin().change_table_bounds(table, max_entries, max_bytes),
         )
         .await
     }
@@ -371,7 +396,7 @@ impl Node {
     /// is [`Storage::DiscOnly`](crate::Storage::DiscOnly) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("place_table", Some(table), self.0.catalog.place_table(table, placement)).await
+        spans::slow("place_table", Some(table), self.0.catalog.admin().place_table(table, placement)).await
     }
 
     /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
@@ -388,7 +413,7 @@ impl Node {
         spans::slow(
             "partition_table",
             Some(table),
-            self.0.catalog.partition_table(table, partitions, copies, None),
+            self.0.catalog.admin().partition_table(table, partitions, copies, None),
         )
         .await
     }

@@ -31,7 +31,7 @@ impl<'n> TableWait<'n> {
     /// # Errors
     /// `Transforming` if the table's job is stalled.
     pub(crate) fn check(&mut self, catalog: &Catalog) -> Result<(), Error> {
-        let (job, now) = (catalog.job_of(self.table), Instant::now());
+        let (job, now) = (catalog.admin().job_of(self.table), Instant::now());
         if now.duration_since(self.warned_at) >= WARNING_INTERVAL {
             self.warned_at = now;
             let last_error = job.as_ref().and_then(|job| job.last_error.as_deref());

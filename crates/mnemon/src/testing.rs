@@ -160,7 +160,7 @@ impl TestCluster {
     /// tokio's timers are not affected.
     pub fn advance(&self, time: Duration) {
         self.clock.0.advance(to_ms(time));
-        self.nodes.iter().for_each(|node| node.catalog().skip_group_times());
+        self.nodes.iter().for_each(|node| node.catalog().maintenance().skip_group_times());
     }
 
     /// The clock of the nodes, for a program that reads the time itself.

@@ -363,7 +363,7 @@ fn wait_for_segments(log: &Log) {
 
 /// Logs the RAM tables, whose rows were lost when the previous process exited.
 fn log_emptied_tables(catalog: &Catalog) {
-    let tables = catalog.tables();
+    let tables = catalog.directory().tables();
     let in_ram = tables.iter().filter(|table| table.schema().storage() == Storage::Ram);
     let (databases, own): (Vec<_>, Vec<_>) = in_ram.partition(|table| table.is_database());
     let mut names: Vec<String> = own.iter().map(|table| table.name().to_owned()).collect();

@@ -18,20 +18,20 @@ type Pass = fn(&Catalog) -> RetiredRows;
 const WORK: [(&str, &str, Pass); 3] = [
     ("expiry", "tables::Expiry", expire),
     ("subscriptions", "tables::Subscriptions", end_subscriptions),
-    ("snapshots", "tables::Snapshots", Catalog::close_snapshots),
+    ("snapshots", "tables::Snapshots", |catalog| catalog.maintenance().close_snapshots()),
 ];
 
 fn expire(catalog: &Catalog) -> RetiredRows {
-    let rows = catalog.expire_rows();
+    let rows = catalog.maintenance().expire_rows();
     if rows > 0 {
         tracing::trace!(rows, "expired rows were deleted");
     }
-    catalog.follow_clock(rows);
+    catalog.maintenance().follow_clock(rows);
     RetiredRows::default()
 }
 
 fn end_subscriptions(catalog: &Catalog) -> RetiredRows {
-    catalog.end_subscriptions();
+    catalog.maintenance().end_subscriptions();
     RetiredRows::default()
 }
 

@@ -369,7 +369,7 @@ async fn open(
     let opened = mnemon_platform::spawn_blocking(open).await;
     let disc = opened.unwrap_or_else(|stopped| Err(NodeError::Data(stopped.to_string()))).map(Arc::new)?;
     let controller: Weak<dyn StorageController> = Arc::downgrade(&disc) as Weak<dyn StorageController>;
-    disc.catalog().set_storage_controller(controller);
+    disc.catalog().admin().set_storage_controller(controller);
     Ok(disc)
 }
 

@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut tick = tokio::time::interval(Duration::from_millis(100));
         loop {
             tick.tick().await;
-            catalog.maintain();
+            catalog.maintenance().maintain();
         }
     })
 }

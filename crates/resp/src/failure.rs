@@ -56,8 +56,10 @@ pub(crate) fn unavailability(
         Family::Table => String::from_utf8_lossy(arg(args, 1)).into_owned(),
         _ => context.database.name(),
     };
-    let has_moved = || context.catalog.is_replicated(table_of_partition(&table).unwrap_or(&table));
-    let was_partitioned = || !context.is_cross_group && context.catalog.partitioned_table(&table).is_some();
+    let has_moved =
+        || context.catalog.directory().is_replicated(table_of_partition(&table).unwrap_or(&table));
+    let was_partitioned =
+        || !context.is_cross_group && context.catalog.directory().partitioned_table(&table).is_some();
     Some(match rejected {
         Rejected::NoTable if has_moved() => TableError::Transforming(table),
         Rejected::Unsupported if was_partitioned() => TableError::Transforming(table),

@@ -268,9 +268,11 @@ impl Host {
         // Exclude `CONFIG SET`, or this could restore the previous limit or policy.
         self.tuning.while_unchanged(|bounds| {
             let (max, victims) = (bounds.max_memory, bounds.eviction_policy.victims);
-            self.catalog.set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
+            self.catalog
+                .maintenance()
+                .set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
             self.memory.record_row_limit(
-                max > 0 && self.dataset_bytes() > max && self.catalog.unevictable_bytes() > max,
+                max > 0 && self.dataset_bytes() > max && self.catalog.maintenance().unevictable_bytes() > max,
             );
         });
     }

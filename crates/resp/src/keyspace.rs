@@ -90,7 +90,7 @@ impl Host {
             if !following.events.is_any() || following.databases.contains(&database) {
                 continue;
             }
-            let table = self.catalog.table_as_whole(&format!("db{database}"));
+            let table = self.catalog.get(&format!("db{database}"));
             // If subscribing fails, it is retried later.
             if let Ok(subscription) = table.and_then(|table| table.subscribe(Detail::Detailed, Some(QUEUE))) {
                 following.databases.insert(database);

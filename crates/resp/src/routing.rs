@@ -88,7 +88,9 @@ impl Routed {
             && self.command.waits == 0
             && args.extent() <= BATCHED_BYTES_MAX
             && !host.catalog.has_moving_tables();
-        let Some(group) = host.catalog.group_of(to.name()).filter(|_| is_batched) else { return self.run() };
+        let Some(group) = host.catalog.directory().group_of(to.name()).filter(|_| is_batched) else {
+            return self.run();
+        };
         let (address, only_reads) = (Address { to, group }, self.command.has(flag::READONLY));
         let renamed = (self.command.family == Family::Table)
             .then(|| with_partition_name(args, address.to.name(), args.skip(2)));
@@ -175,7 +177,9 @@ pub(crate) fn needs_router(
     let follows_moves = follows_moves && !matches!(command.run, Run::Schema(_));
     tables_to_reach(command, args, database).iter().any(|table| {
         // Any node can alter a partitioned table.
-        let alters = command.splitting == Splitting::Alter && catalog.partitioned_table(table).is_some();
-        catalog.remote_group(table).is_some() && !alters || follows_moves && catalog.is_moving(table)
+        let alters =
+            command.splitting == Splitting::Alter && catalog.directory().partitioned_table(table).is_some();
+        catalog.directory().remote_group(table).is_some() && !alters
+            || follows_moves && catalog.is_moving(table)
     })
 }

@@ -36,8 +36,7 @@ pub(crate) fn keys(
         if !matches!(command.splitting, Splitting::SumByRecord | Splitting::FirstRecord) {
             return Some(key_text(json::parse_key(text).ok()?.view()));
         }
-        let record =
-            json::record_from_json(text, &catalog.table_as_whole(table).ok()?.schema().attribute_names());
+        let record = json::record_from_json(text, &catalog.get(table).ok()?.schema().attribute_names());
         record.ok()?.as_ref().key().map(key_text)
     });
     let named = command.key_indexes(args).take(KEYS_MAX).filter_map(move |index| args.get(index));

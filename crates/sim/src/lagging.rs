@@ -34,7 +34,7 @@ impl Lagging {
             has_quorum: AtomicBool::new(true),
             reads: AtomicUsize::new(0),
         });
-        catalog.add_group(group.clone());
+        catalog.write_directory().add_group(group.clone());
         (catalog, group)
     }
 
@@ -74,7 +74,7 @@ impl Replica for Lagging {
         CommitResult::Later(Box::pin(async move {
             for name in names {
                 let schema = Schema::builder(name).build().expect("the name is valid");
-                catalog.create_anywhere(schema).await.expect("the name is free");
+                catalog.admin().create_anywhere(schema).await.expect("the name is free");
             }
             Ok(())
         }))

@@ -94,7 +94,7 @@ fn a_commit_that_goes_unnoticed_is_found_when_the_others_are_replayed() {
 #[tokio::test]
 async fn deferred_commits_apply_in_order_even_if_dropped() {
     let (catalog, late) = Late::catalog(Box::new(ManualClock::at(1_000)));
-    let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     let count = |by| table.submit(&Op::Increment { key: b"k"[..].into(), by });
     let (first, dropped, last) = (count(1), count(10), count(100));
     assert!(matches!(last, CommitResult::Later(_)) && late.proposed() == 3 && table.size() == 0);

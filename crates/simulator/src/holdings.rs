@@ -22,13 +22,14 @@ pub(crate) fn rows_in_memory(cluster: &Cluster, table: &Table) -> BTreeSet<Strin
         Vec::from_iter(calls.iter().filter(|call| call.table == table.name && call.action == Action::Insert));
     for (node, catalog) in &catalogs {
         // At older levels, an excluded replica is deleted before it has been replaced.
-        if catalog.format_level() < Some(FormatLevel::FAILOVER.0) || cluster.nodes[*node].may_be_removed.get()
+        if catalog.router().format_level() < Some(FormatLevel::FAILOVER.0)
+            || cluster.nodes[*node].may_be_removed.get()
         {
             continue;
         }
-        for replica in catalog.tables_here().iter().filter(|replica| replica.is_shared()) {
+        for replica in catalog.directory().tables_here().iter().filter(|replica| replica.is_shared()) {
             let name = replica.name();
-            let is_of_table = catalog.whole_of(&name).unwrap_or(&name) == table.name;
+            let is_of_table = catalog.directory().whole_of(&name).unwrap_or(&name) == table.name;
             if !is_of_table || !table.is_eventual() && !is_assigned(&catalogs, (*node, catalog), &name) {
                 continue;
             }

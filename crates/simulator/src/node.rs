@@ -119,7 +119,7 @@ async fn create_table(catalog: Arc<Catalog>, TableSpec { name, placement }: Tabl
             _ if placement.is_eventual => schema.consistency(Consistency::Eventual),
             storage => schema.storage(storage),
         };
-        match catalog.create(schema.build().expect("the schema is valid")).await {
+        match catalog.admin().create(schema.build().expect("the schema is valid")).await {
             Ok(_) | Err(TableError::TableExists(_)) => return,
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }

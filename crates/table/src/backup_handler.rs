@@ -4,11 +4,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
-
 use crate::catalog::Catalog;
-use crate::error::TableError;
-use crate::router::Peer;
 
 /// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,15 +54,6 @@ impl Catalog {
     pub fn set_backup_handler(&self, handler: Arc<dyn BackupHandler>) {
         // A second call would be a bug in the node, but is harmless.
         drop(self.backup_handler.0.set(handler));
-    }
-
-    /// The other members of the cluster by name, each with its peer if it is reachable.
-    ///
-    /// # Errors
-    /// `NeedsUpgrade` if a member does not support cluster backups.
-    pub async fn backup_peers(&self) -> Result<Vec<(String, Option<Peer>)>, TableError> {
-        self.router().require_level(FormatLevel::CLUSTER_BACKUPS).await?;
-        Ok(self.router().other_members())
     }
 
     /// Returns the backup handler, if one is installed.

@@ -1,64 +1,13 @@
 //! Commits of multiple operations, used by `EXEC` and imports.
 
-use mnemon_store::{Applied, Before, Cause, Change, Check, Commit, CommitResult, Expiry, Op, TableOp, When};
+use mnemon_store::{Before, Cause, Change, Check, Commit, CommitResult, Expiry, Op, TableOp, When};
 use mnemon_term::{Record, RecordRef};
 
-use crate::catalog::{Catalog, NOT_IN_PARTITIONS, is_numbered};
+use crate::directory::{NOT_IN_PARTITIONS, is_numbered};
 use crate::error::TableError;
 use crate::prepared::Prepared;
 use crate::schema::Kind;
 use crate::table_version::TableVersion;
-
-impl Catalog {
-    /// Submits operations as one commit, without retries. Unless one of `checks` fails, all operations are
-    /// applied, each with its own outcome. Operations prepared against a table's schema need a
-    /// [`Check::SchemaEpoch`]. If a repeatedly conflicting transaction is blocking writers of these rows, the
-    /// commit queues behind it.
-    ///
-    /// # Errors
-    /// `Conflict`, `NoTable`, `Transforming`.
-    pub fn submit<'a>(
-        &self,
-        checks: Vec<Check<'a>>,
-        ops: Vec<TableOp<'a>>,
-    ) -> CommitResult<Result<Applied, TableError>> {
-        let mut commit = Commit { checks, ops, ..Commit::default() };
-        if self.retry_queues.has_blocked_rows()
-            && let Ok(group) = self.replica_for(&commit)
-            && let Some(later) =
-                self.retry_queues.submit_after(group.as_ref().unwrap_or(&self.replica), &commit)
-        {
-            return self.with_table_errors(&commit, CommitResult::Later(later));
-        }
-        self.submit_explained(&mut commit)
-    }
-
-    /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
-    /// without submitting if any transaction is blocking writers, because the commit might have to queue
-    /// behind it, or if the commit must claim unique values in other partitions.
-    pub fn submit_in_order<'a>(
-        &self,
-        checks: Vec<Check<'a>>,
-        ops: Vec<TableOp<'a>>,
-    ) -> Option<CommitResult<Result<Applied, TableError>>> {
-        if self.retry_queues.has_blocked_rows() {
-            return None;
-        }
-        let mut commit = Commit { checks, ops, ..Commit::default() };
-        let group = self.replica_for(&commit).ok().flatten();
-        let is_transaction =
-            group.is_some_and(|group| self.unique_partition(group.store(), &commit).is_some());
-        (!is_transaction).then(|| self.submit_explained(&mut commit))
-    }
-
-    /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated
-    /// schema. Read the epoch first, then the schemas, and pass it to [`epoch_checks`]. Costs one memory
-    /// load.
-    #[must_use]
-    pub fn schema_epoch(&self) -> u64 {
-        self.store().schema_epoch()
-    }
-}
 
 /// Returns one schema epoch check for each table that `ops` write. The numbered databases need no check,
 /// because their schema never changes. An `epoch` of `u64::MAX` means that no schema was read.
@@ -91,7 +40,7 @@ impl TableVersion {
     /// # use mnemon_store::SystemClock;
     /// use mnemon_term::{Record, Term};
     /// # let catalog = Catalog::local(Box::new(SystemClock));
-    /// let table = catalog.create(Schema::builder("t").build()?).await?;
+    /// let table = catalog.admin().create(Schema::builder("t").build()?).await?;
     /// let record = |key: i64| Record::new(&[Term::from(key), Term::from("value")]);
     /// table.write_all(&[record(1)?, record(2)?]).await?;
     /// assert_eq!(table.size(), 2);

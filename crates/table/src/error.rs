@@ -2,7 +2,7 @@
 
 use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
-use crate::catalog::{database_number, partition_number};
+use crate::directory::{database_number, partition_number};
 
 /// The prefix of "the table with ID 7", which an error shows when the table's name is unknown.
 const UNNAMED: &str = "the table with ID ";
@@ -340,6 +340,11 @@ impl TableError {
             "a key of {bytes} bytes is too long; keys and index entries of disk-only tables can have at most {limit} bytes"
         );
         Self::BadRecord { table: table.to_owned(), cause }
+    }
+
+    pub(crate) fn needs_cluster(table: &str) -> Self {
+        let cause = "this node is not in a cluster; start it with `NodeBuilder::cluster` (flag: --cluster), or create the table without copies";
+        Self::Unsupported { table: table.to_owned(), cause }
     }
 }
 

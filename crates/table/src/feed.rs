@@ -13,7 +13,7 @@ use mnemon_store::{Batch, Cause, Change, Replica, Row, Sink, Synced, TableId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::remote_events::Follower;
+use crate::router::remote_events::Follower;
 
 /// The default capacity of a subscriber's queue.
 pub const DEFAULT_QUEUE: usize = 4_096;
@@ -336,7 +336,7 @@ mod tests {
         let catalog = Catalog::local(Box::new(clock));
         let schema =
             Schema::builder("t").attribute("k", AttributeType::Any).attribute("v", AttributeType::Any);
-        let table = catalog.create(schema.build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
         (catalog, table)
     }
 
@@ -357,7 +357,7 @@ mod tests {
         table.write_with_ttl(record(2, 20).as_ref(), 50).await.unwrap();
         table.delete(&Term::Int(1)).await.unwrap();
         clock.advance(50);
-        catalog.maintain();
+        catalog.maintenance().maintain();
         table.clear().await.unwrap();
         let mut clocks = Vec::new();
         for (cause, has_old) in [
@@ -432,7 +432,7 @@ mod tests {
     async fn a_dropped_table_ends_its_subscriptions() {
         let (catalog, table) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
         let mut events = table.subscribe(Detail::Simple, None).unwrap();
-        catalog.drop_table("t").await.unwrap();
+        catalog.admin().drop_table("t").await.unwrap();
         assert!(events.recv().await.is_none());
         assert!(matches!(table.dirty_read(&Term::Int(1)), Err(TableError::NoTable(_))));
     }

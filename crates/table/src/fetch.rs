@@ -320,7 +320,7 @@ mod tests {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
         let schema = Schema::builder("pages").attribute("url", AttributeType::Any);
         let schema = schema.attribute("body", AttributeType::Any).build().unwrap();
-        catalog.create(schema).await.unwrap()
+        catalog.admin().create(schema).await.unwrap()
     }
 
     fn page(body: &str) -> Record {

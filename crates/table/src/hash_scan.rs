@@ -11,12 +11,12 @@ use std::ops::Bound;
 
 use mnemon_store::{Before, Row, Snapshot, Source};
 
-use crate::catalog::PARTITIONS_MAX;
+use crate::directory::PARTITIONS_MAX;
 use crate::error::TableError;
 use crate::search::MidCommit;
 use crate::table::{Table, TableVersionRef};
 use crate::table_version::TableVersion;
-use crate::view::{SnapshotView, Span, View, Walk, walk_pages};
+use crate::view::{SnapshotView, Span, View as _, Walk, walk_pages};
 
 /// Number of hash bits omitted from a cursor.
 const OMITTED_HASH_BITS: u32 = 11;

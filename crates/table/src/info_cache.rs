@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::error::TableError;
-use crate::remote::Request;
+use crate::router::remote::Request;
 use crate::table::Table;
 use crate::table_version::{TableInfo, TableVersion};
 
@@ -56,7 +56,7 @@ impl Table {
     #[must_use]
     pub fn watch_info(self: &Arc<Self>) -> Arc<InfoWatch> {
         // Outside a cluster the rows are always local. In a cluster, they may move to other nodes at any time.
-        let runtime = self.router.placer().and_then(|_| Handle::try_current().ok());
+        let runtime = self.router.cluster().and_then(|_| Handle::try_current().ok());
         let shared = self.info_cache.clone();
         let mut cache = shared.lock();
         let watch = cache.watch.upgrade().unwrap_or_else(|| Arc::new(InfoWatch { table: self.clone() }));
@@ -71,7 +71,7 @@ impl Table {
 }
 
 async fn refresh_while_watched(cache: Arc<Mutex<InfoCache>>, mut table: Arc<Table>) {
-    while !table.is_dropped() && table.router.placer().is_some() {
+    while !table.is_dropped() && table.router.cluster().is_some() {
         if table.is_remote() {
             // While a replica is unreachable, the cache keeps its last value.
             drop(table.current_info().await);

@@ -8,15 +8,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::FuturesUnordered;
 use mnemon_store::{Awaited, KeyWaiter};
 use tokio::time::{sleep, timeout};
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::remote::{RemoteSession, Reply, Request};
 use crate::router::Destination;
+use crate::router::remote::{RemoteSession, Reply, Request};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -76,7 +77,8 @@ impl QueuePlace {
 
 impl PartitionPlace {
     fn all(table: &Arc<Table>, Awaited { keys, demand }: Awaited) -> Vec<Self> {
-        let partitions = table.router.catalog().and_then(|catalog| catalog.partitions_of(&table.name()));
+        let partitions =
+            table.router.catalog().and_then(|catalog| catalog.directory().partitions_of(&table.name()));
         let mut parts = BTreeMap::<_, Vec<_>>::new();
         for key in keys {
             parts.entry(partitions.as_ref().map(|of| of.of_row(&key))).or_default().push(key);
@@ -153,7 +155,7 @@ impl TableVersion {
     /// The catalog, if other nodes use this table too.
     fn routing_catalog(&self) -> Option<Arc<Catalog>> {
         let catalog = self.router.catalog()?;
-        let is_routed = self.id().is_shared() || catalog.group_of(self.schema().name()).is_some();
+        let is_routed = self.id().is_shared() || catalog.directory().group_of(self.schema().name()).is_some();
         is_routed.then_some(catalog)
     }
 
@@ -162,11 +164,11 @@ impl TableVersion {
     pub fn queue_replica(&self, key: &[u8]) -> Option<Arc<Table>> {
         let Some(catalog) = self.routing_catalog() else { return Some(self.owner()) };
         let name = self.name();
-        let to = match catalog.partitions_of(&name) {
+        let to = match catalog.directory().partitions_of(&name) {
             Some(of) => of.destination(of.of_row(key)),
             None => Destination::whole(name),
         };
-        catalog.first_replica_here(&to)
+        catalog.directory().first_replica_here(&to)
     }
 
     /// Whether a new client could overtake one that is blocked in this replica's queue.

@@ -9,7 +9,7 @@ mod expiry;
 mod writes;
 
 use mnemon_store::event::TableId;
-use mnemon_store::{IndexId, Snapshot};
+use mnemon_store::{IndexId, Kind, Snapshot};
 use mnemon_term::{RecordRef, Term};
 
 use crate::error::TableError;
@@ -17,11 +17,10 @@ use crate::feed::{DEFAULT_QUEUE, Detail, Subscription};
 use crate::object::Object;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
-use crate::remote::{Read, Request};
+use crate::router::remote::{Read, Request};
 use crate::selection;
 use crate::table_version::{TableInfo, TableVersion};
 use crate::view::SnapshotView;
-use mnemon_store::Kind;
 
 /// The time limit of a multi-row read, in milliseconds.
 pub(crate) const READ_DEADLINE_MS: u64 = 60_000;
@@ -287,5 +286,12 @@ impl TableVersion {
         if !self.feed.prune(self.id()) && self.copy().is_subscribed() {
             self.store().set_subscribed(self.copy(), false);
         }
+    }
+
+    /// Whether this is a partition whose table has an index on the attribute at this position.
+    pub(crate) fn expects_index(&self, place: u16) -> bool {
+        let goal =
+            self.router.catalog().and_then(|catalog| catalog.directory().goal_of_partition(&self.schema()));
+        goal.is_some_and(|goal| goal.indexes().contains(&place))
     }
 }

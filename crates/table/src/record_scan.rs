@@ -6,7 +6,7 @@ use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::object::{Object, objects};
 use crate::router::Destination;
-use crate::row_stream::RowStream;
+use crate::router::row_stream::RowStream;
 use crate::table::Table;
 
 /// A scan that reads a snapshot of each partition in turn.

@@ -7,7 +7,7 @@ use mnemon_term::TermRef;
 
 use crate::error::TableError;
 use crate::object::first_object;
-use crate::row_stream::RowChange;
+use crate::router::row_stream::RowChange;
 use crate::schema::{Schema, shortened};
 
 /// Converts the rows of one table. It never lets two of them share a key.

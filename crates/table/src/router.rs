@@ -12,10 +12,18 @@
 //! starts after the request's deadline. A running write is interrupted only by [`Router::limit_wait`].
 
 mod call;
+mod cluster;
 mod deadline;
 mod destination;
+mod lease;
+mod moves;
 mod partial;
+pub(crate) mod partitioned;
 mod preparation;
+pub(crate) mod remote;
+pub(crate) mod remote_events;
+pub(crate) mod row_stream;
+pub(crate) mod row_transfer;
 mod transport;
 
 use std::collections::VecDeque;
@@ -30,18 +38,21 @@ use mnemon_derive::ThreadSafe;
 use mnemon_store::StoreError;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::catalog::Catalog;
+use crate::directory::MAIN;
+use crate::error::TableError;
+use crate::transaction::cross_group::Coordinators;
+use crate::type_faults::TypeFaults;
+use deadline::{Deadline, MOVE_WAIT};
+use moves::Moves;
+use remote::{Causes, Sessions};
+
 pub use call::{Attempting, Call, Outcome, Rejected};
+pub use cluster::{ClusterView, Placing, Redundancy};
+pub(crate) use destination::Layout;
 pub use destination::{Address, Destination, Location};
 pub use partial::{Applied, describe_partial_write};
 pub use transport::{Peer, Protocol, Transport};
-
-use crate::catalog::{Catalog, MAIN, Placer};
-use crate::cross_group::Coordinators;
-use crate::error::TableError;
-use crate::moves::Moves;
-use crate::remote::{Causes, Sessions};
-use crate::type_faults::TypeFaults;
-use deadline::{Deadline, MOVE_WAIT};
 
 /// Routes requests to replicas. All tables of a catalog share one router.
 #[derive(Default, ThreadSafe)]
@@ -56,9 +67,10 @@ pub struct Router {
     pub(crate) schema_changes: AtomicU64,
     /// The time since boot from which [`lacks_lease`](Self::lacks_lease) is true.
     pub(crate) lease_end_ms: AtomicU64,
-    /// The highest format level seen so far, which saves asking the placer on each write.
+    /// The highest format level seen so far, which saves asking the cluster on each write.
     level: AtomicU16,
-    placer: OnceLock<Weak<dyn Placer>>,
+    catalog: OnceLock<Weak<Catalog>>,
+    cluster: OnceLock<Weak<dyn ClusterView>>,
     transport: OnceLock<Weak<dyn Transport>>,
 }
 
@@ -91,13 +103,19 @@ impl<C: Call> Part<C> {
 
 impl Router {
     /// Connects the router to a cluster. Only the first call has an effect.
-    pub fn connect(&self, placer: Weak<dyn Placer>, transport: Weak<dyn Transport>) {
-        let _ = self.placer.set(placer);
+    pub(crate) fn connect(
+        &self,
+        catalog: Weak<Catalog>,
+        cluster: Weak<dyn ClusterView>,
+        transport: Weak<dyn Transport>,
+    ) {
+        let _ = self.catalog.set(catalog);
+        let _ = self.cluster.set(cluster);
         let _ = self.transport.set(transport);
     }
 
-    pub(crate) fn placer(&self) -> Option<Arc<dyn Placer>> {
-        self.placer.get()?.upgrade()
+    pub(crate) fn cluster(&self) -> Option<Arc<dyn ClusterView>> {
+        self.cluster.get()?.upgrade()
     }
 
     /// Whether this node is standalone, or its cluster has reached a format level.
@@ -105,25 +123,26 @@ impl Router {
         if self.level.load(Ordering::Relaxed) >= level.0 {
             return true;
         }
-        let Some(current) = self.placer().map(|placer| placer.format_level()) else { return true };
+        let Some(current) = self.cluster().map(|cluster| cluster.format_level()) else { return true };
         self.level.fetch_max(current.0, Ordering::Relaxed);
         current >= level
     }
 
     /// Raises the cluster's format level if necessary. Fails with `NeedsUpgrade` if it cannot reach `level`.
     pub(crate) async fn require_level(&self, level: FormatLevel) -> Result<(), TableError> {
-        match self.placer().filter(|_| !self.has_level(level)) {
-            Some(placer) => placer.require_level(level).await,
+        match self.cluster().filter(|_| !self.has_level(level)) {
+            Some(cluster) => cluster.require_level(level).await,
             None => Ok(()),
         }
     }
 
     /// The catalog, if this node is running in a cluster.
     pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
-        Some(self.placer()?.catalog())
+        self.cluster.get().filter(|cluster| cluster.strong_count() > 0)?;
+        self.catalog.get()?.upgrade()
     }
 
-    fn transport(&self) -> Option<Arc<dyn Transport>> {
+    pub(crate) fn transport(&self) -> Option<Arc<dyn Transport>> {
         self.transport.get()?.upgrade()
     }
 
@@ -168,9 +187,9 @@ impl Router {
 
     /// The other members of the cluster by name, each with its peer if it is reachable.
     pub(crate) fn other_members(&self) -> Vec<(String, Option<Peer>)> {
-        let Some((placer, transport)) = self.placer().zip(self.transport()) else { return Vec::new() };
+        let Some((cluster, transport)) = self.cluster().zip(self.transport()) else { return Vec::new() };
         let reachable = transport.replicas(MAIN);
-        let others = placer.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
+        let others = cluster.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
         let peer = |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node));
         others.map(|(name, node)| (name, peer(node))).collect()
     }

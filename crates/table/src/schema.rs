@@ -13,6 +13,7 @@ mod definition;
 mod indexes;
 mod placement;
 mod record_type;
+mod reshape;
 mod settings;
 
 pub use attribute::{Attribute, AttributeType, parse_attributes};
@@ -22,6 +23,7 @@ pub use indexes::IndexSpec;
 pub use mnemon_store::Kind;
 pub use placement::Placement;
 pub use record_type::{FieldType, RecordType};
+pub use reshape::{Column, Reshape};
 
 pub(crate) use check::shortened;
 

@@ -16,7 +16,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Plan, Query};
 use crate::reading::{self, KeyRange};
-use crate::remote::Read;
+use crate::router::remote::Read;
 use crate::selection;
 use crate::table::Table;
 use crate::table_version::TableVersion;
@@ -311,7 +311,7 @@ mod tests {
             let catalog = Catalog::local(Box::new(ManualClock::at(1)));
             let schema = Schema::builder("t").kind(kind).attribute("k", AttributeType::Any);
             let schema = schema.attribute("age", AttributeType::Any).index("age").build().unwrap();
-            let table = catalog.create(schema).await.unwrap();
+            let table = catalog.admin().create(schema).await.unwrap();
             for key in [2, 4, 6] {
                 table.write(record(key, 30).as_ref()).await.unwrap();
             }
@@ -343,7 +343,7 @@ mod tests {
     #[tokio::test]
     async fn a_failed_check_applies_no_operations() {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
-        let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
         table.write(record(1, 1).as_ref()).await.unwrap();
         let key = table.key_bytes(&Term::Int(1));
         let stale = Check::Key { table: table.id(), key: key.into(), version: 0 };

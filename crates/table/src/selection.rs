@@ -14,7 +14,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Position, Query, Sort};
 use crate::reading::{collect, find, spans_in};
-use crate::remote::{Read, Reply};
+use crate::router::remote::{Read, Reply};
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::view::View;
@@ -48,7 +48,7 @@ pub(crate) async fn select_elsewhere(table: &TableVersion, query: &Query) -> Res
         return Err(cause);
     };
     // The reply may have been too large only because of records that the query does not want.
-    let table = catalog.table_anywhere(&table.name())?;
+    let table = catalog.get(&table.name())?;
     let query = query.for_scan(&table.schema())?;
     let (mut scan, mut found) = (RecordScan::new(table.clone()), Vec::new());
     while let Some(page) = scan.next_page().await? {

@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Feed, Subscription};
-use crate::remote_events::{Follower, SubscriptionStart};
 use crate::router::Router;
+use crate::router::remote_events::{Follower, SubscriptionStart};
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::transaction::RetryQueues;

@@ -10,26 +10,29 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use mnemon_derive::ThreadSafe;
-use mnemon_store::{Durability, Expiry, Replica, Snapshot, Store, TableId, TableReplica};
+use mnemon_store::{
+    CommitResult, Durability, Expiry, Kind, Replica, SchemaChange, Snapshot, Store, StoreError, TableId,
+    TableReplica,
+};
 use mnemon_term::key::KeyBytes;
 use mnemon_term::{RecordRef, Term, TermRef};
 use parking_lot::Mutex;
 
-use crate::catalog::database_number;
-use crate::cross_group::UniquePartition;
+use crate::directory::{database_number, is_numbered};
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
 use crate::info_cache::InfoCache;
-use crate::remote::Remote;
 use crate::router::Router;
+use crate::router::remote::Remote;
 use crate::schema::{AccessMode, Schema};
 use crate::schema_history::SchemaHistory;
 use crate::table::{Shared, Table, TableVersionRef};
 use crate::transaction::RetryQueues;
-use mnemon_store::Kind;
-pub use pending::{PendingOp, Submitted};
+use crate::transaction::cross_group::UniquePartition;
 use removal::Removals;
+
+pub use pending::{PendingOp, Submitted};
 
 /// The value of the `ttl_ms` field for a table whose rows do not expire.
 const NO_TTL: u64 = u64::MAX;
@@ -450,6 +453,56 @@ impl TableVersion {
     /// The expiry of a record written now with this time to live.
     pub(crate) fn expiry_in(&self, ttl_ms: u64) -> Expiry {
         Expiry::At(self.store().now_ms().saturating_add(ttl_ms))
+    }
+
+    /// Sets the schema version. With `sealed`, the table is write-locked: only commits that carry this
+    /// version may write. The change applies to all commits submitted later and, once the result is
+    /// available, to those still pending. On a local store it completes immediately and cannot fail.
+    pub(crate) fn set_version(&self, version: u64, sealed: bool) -> CommitResult<Result<(), StoreError>> {
+        if self.is_remote() {
+            return CommitResult::Ready(Err(StoreError::Closed));
+        }
+        self.replica().change_schema(&SchemaChange::Version { table: self.id(), version, sealed })
+    }
+
+    /// Returns the next schema version, which is greater than any version a transaction may have recorded.
+    pub(crate) fn next_schema_version(&self) -> u64 {
+        self.copy().schema_version().max(self.schema().version()) + 1
+    }
+
+    /// Whether this is one of `db0`…`db15` itself, as opposed to a partition or a user table.
+    pub(crate) fn is_numbered(&self) -> bool {
+        is_numbered(self.id())
+    }
+
+    /// Whether ordinary writes are rejected because the records are being rewritten or an in-place load is
+    /// incomplete.
+    #[must_use]
+    pub fn is_write_locked(&self) -> bool {
+        self.copy().is_write_locked()
+    }
+
+    /// Checks that `source` is still the table's schema.
+    ///
+    /// # Errors
+    /// `Transforming` if the table's schema has changed since `source` was read.
+    pub(crate) fn check_schema_is(&self, source: &Schema) -> Result<(), TableError> {
+        if **self.schema() == *source { Ok(()) } else { Err(TableError::Transforming(self.name())) }
+    }
+
+    /// The time in milliseconds since the epoch by which the table's records expire.
+    #[must_use]
+    #[inline]
+    pub fn now_ms(&self) -> u64 {
+        self.store().now_ms()
+    }
+
+    /// The most recent value that [`now_ms`](Self::now_ms) returned to any caller. Nearly free, but possibly
+    /// stale.
+    #[must_use]
+    #[inline]
+    pub fn recent_ms(&self) -> u64 {
+        self.store().recent_ms()
     }
 }
 

@@ -8,6 +8,7 @@
 mod attempt;
 mod consistent;
 mod contender;
+pub mod cross_group;
 mod nested;
 mod operations;
 mod remote;

@@ -10,7 +10,7 @@ use mnemon_term::Term;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::object::{Object, objects};
-use crate::remote::Request;
+use crate::router::remote::Request;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{CurrentView, Span, View, Walk};

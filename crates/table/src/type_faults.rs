@@ -6,8 +6,6 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::catalog::Catalog;
-
 /// The faults of one node's typed handles.
 #[derive(Debug, Default)]
 pub struct TypeFaults {
@@ -47,13 +45,5 @@ impl TypeFaults {
     /// The number of records that searches have left out.
     pub fn skipped_records(&self) -> u64 {
         self.skipped_records.load(Ordering::Relaxed)
-    }
-}
-
-impl Catalog {
-    /// The faults of this node's typed handles.
-    #[must_use]
-    pub fn type_faults(&self) -> &Arc<TypeFaults> {
-        &self.router.type_faults
     }
 }

@@ -36,8 +36,9 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
     let misfit =
         |cause: &str| Err(BackupError::Misfit { table: table.name().to_owned(), cause: cause.to_owned() });
     // A lost table counts as missing, because its latest schema was lost with its rows.
-    let present = catalog.table_as_whole(table.name()).ok();
-    let present = present.filter(|present| present.is_database() || !catalog.is_lost(table.name()));
+    let present = catalog.get(table.name()).ok();
+    let present =
+        present.filter(|present| present.is_database() || !catalog.directory().is_lost(table.name()));
     match present {
         Some(present) if present.is_database() != table.database => {
             misfit("a numbered database (db0…db15) and a user table cannot replace each other")
@@ -98,7 +99,7 @@ pub(crate) fn check_for_next_start<R: Read>(
 /// the cluster.
 fn check_local_tables(catalog: &Catalog, tables: &[String], plan: &RestorePlan) -> Result<(), BackupError> {
     let is_shared = |name: &&String| {
-        let table = catalog.table_as_whole(name);
+        let table = catalog.get(name);
         plan.mode_of(name) != Mode::Skip && table.is_ok_and(|table| table.is_remote() || table.is_shared())
     };
     tables.iter().find(is_shared).map_or(Ok(()), |name| {
@@ -117,15 +118,14 @@ pub(crate) fn check_caught_up<R: Read>(
     open: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
 ) -> Result<(), BackupError> {
-    if !catalog.awaits_groups() {
+    if !catalog.directory().awaits_groups() {
         return Ok(());
     }
     let mut reader = open()?;
     while let Some(part) = reader.next_part()? {
         if let Part::Table(table) = part
             && plan.mode_of(reader.label()) != Mode::Skip
-            && (*table.schema.placement() != Placement::Local
-                || catalog.table_as_whole(table.name()).is_err())
+            && (*table.schema.placement() != Placement::Local || catalog.get(table.name()).is_err())
         {
             let cause = format!(
                 "cannot restore table {:?}, because this node has not caught up with its cluster; retry when the \

@@ -56,8 +56,8 @@ impl Homes {
                     .iter()
                     .any(|(other, is_used)| *is_used && other != label && table_of_label(other) == name);
             // The tables of several nodes must not overwrite each other in one replicated table.
-            let is_shared = was_shared
-                || catalog.table_as_whole(name).is_ok_and(|table| table.is_remote() || table.is_shared());
+            let is_shared =
+                was_shared || catalog.get(name).is_ok_and(|table| table.is_remote() || table.is_shared());
             let is_database = database_number(name).is_some();
             let home = match others.iter().find(|other| other.name == node && !is_shared) {
                 Some(other) if other.is_reachable() => Home::Other(other.clone()),
@@ -143,7 +143,7 @@ impl Homes {
         plan: &RestorePlan,
     ) -> Result<(BackedTable, Mode), BackupError> {
         let schema = match self.get(label) {
-            None => catalog.fit_layout(&table.schema)?,
+            None => catalog.admin().fit_layout(&table.schema)?,
             Some(Home::Here(name)) => {
                 table.schema.alter().version(table.schema.version()).name(name).build()?
             }
@@ -154,7 +154,7 @@ impl Homes {
 }
 
 async fn has_rows(catalog: &Catalog, name: &str) -> bool {
-    let Ok(table) = catalog.table_as_whole(name) else { return false };
+    let Ok(table) = catalog.get(name) else { return false };
     table.count_rows().await != Ok(0)
 }
 
@@ -202,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn a_local_table_that_hid_a_replicated_one_is_renamed() {
         let catalog = restore_namesakes("n1", &RestorePlan::default()).await.unwrap();
-        assert!(catalog.table("x").is_ok() && catalog.table("x.n2").is_ok());
+        assert!(catalog.directory().replica("x").is_ok() && catalog.directory().replica("x.n2").is_ok());
     }
 
     #[tokio::test]

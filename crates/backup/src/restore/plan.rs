@@ -101,7 +101,7 @@ impl RestorePlan {
     ) -> Result<(Self, Partitions), BackupError> {
         let (mut plan, mut partitions) = (self.clone(), Partitions::new());
         for (name, mode) in self.tables.iter().filter(|(name, _)| !in_backup.contains(name)) {
-            let Some(table) = catalog.whole_of(name) else { continue };
+            let Some(table) = catalog.directory().whole_of(name) else { continue };
             plan.tables.remove(name);
             let has_other_mode =
                 plan.tables.insert(table.to_owned(), *mode).is_some_and(|other| other != *mode);

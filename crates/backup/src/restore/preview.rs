@@ -84,9 +84,8 @@ async fn plan_table(
     }
     let (table, mode) = homes.adapt(catalog, label, table, plan)?;
     let creates = matches!(decide(catalog, &table, mode)?, Action::Aside { replaces: false })
-        || table.database && catalog.should_place_database(&table.schema).await;
-    let present =
-        catalog.table_as_whole(table.name()).and_then(|present| present.with_layout(&present.schema()));
+        || table.database && catalog.admin().should_place_database(&table.schema).await;
+    let present = catalog.get(table.name()).and_then(|present| present.with_layout(&present.schema()));
     let layout = describe(&if creates { table.schema.clone() } else { present? }, node);
     let was = describe(&before, node);
     let note = if table.name() != before.name() {

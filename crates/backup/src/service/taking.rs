@@ -50,7 +50,7 @@ impl Backups {
         let name = name.unwrap_or_else(|| names::default_name(&self.series(scope), self.catalog.now_ms()));
         let name = name.strip_suffix(crate::SUFFIX).map(str::to_owned).unwrap_or(name);
         let turn = self.begin("backup", &name)?;
-        let covers_all_tables = tables.is_none() && !self.catalog.awaits_groups();
+        let covers_all_tables = tables.is_none() && !self.catalog.directory().awaits_groups();
         let taken =
             offload(&self.runtime, async move || turn.take(scope, &name, tables.as_deref(), began_ms).await)
                 .await;
@@ -86,7 +86,7 @@ impl Backups {
 
     /// The name of the node or cluster in the names of its backups.
     pub(crate) fn series(&self, scope: Scope) -> String {
-        let cluster = self.catalog.cluster_id().filter(|_| scope == Scope::Cluster);
+        let cluster = self.catalog.router().cluster_id().filter(|_| scope == Scope::Cluster);
         cluster.map_or_else(|| self.node.clone(), names::of_cluster)
     }
 
@@ -112,7 +112,7 @@ impl OperationPermit {
         }
         let out = Encrypting::new(owner.backup_directory()?.create(name)?, owner.options.key.as_ref());
         let mut out = out.map_err(BackupError::io("write", &file))?;
-        let is_in_cluster = owner.catalog.has_groups() || owner.catalog.awaits_groups();
+        let is_in_cluster = owner.catalog.has_groups() || owner.catalog.directory().awaits_groups();
         let Contents { written, mut missing, clock, created_ms } = match scope {
             Scope::Cluster if is_in_cluster => self.write_cluster(tables, &file, &mut out).await?,
             _ => self.write_node(tables, &file, &mut out).await?,
@@ -152,7 +152,8 @@ impl OperationPermit {
         out: &mut Encrypting<Draft>,
     ) -> Result<Contents, BackupError> {
         let catalog = &*self.owner.catalog;
-        let unknown = (tables.is_none() && catalog.awaits_groups()).then(|| ALL_TABLES.to_owned());
+        let unknown =
+            (tables.is_none() && catalog.directory().awaits_groups()).then(|| ALL_TABLES.to_owned());
         let moment = open_snapshot(catalog, tables).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let missing: Vec<String> = moment.unreachable().keys().cloned().chain(unknown).collect();
@@ -170,7 +171,7 @@ impl OperationPermit {
         out: &mut Encrypting<Draft>,
     ) -> Result<Contents, BackupError> {
         let mut cut = tokio::select! {
-            cut = self.owner.catalog.cut(&self.owner.node, tables) => cut?,
+            cut = self.owner.catalog.admin().cut(&self.owner.node, tables) => cut?,
             cause = self.progress.stopped() => return Err(cause),
         };
         if let Some(wanted) = tables {

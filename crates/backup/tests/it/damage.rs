@@ -14,7 +14,7 @@ use crate::{backup, catalog, people, restore_bytes, write};
 
 async fn small() -> (Arc<Catalog>, Vec<u8>) {
     let catalog = catalog();
-    let table = catalog.create(people(Kind::Set)).await.unwrap();
+    let table = catalog.admin().create(people(Kind::Set)).await.unwrap();
     for id in 0..20 {
         write(&table, &[Term::from(id), Term::from(format!("a name that is written often {id}"))]).await;
     }
@@ -30,7 +30,7 @@ fn verify(bytes: &[u8]) -> Result<(), BackupError> {
 async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
     let (catalog, file) = small().await;
     verify(&file).unwrap();
-    let table = catalog.table("people").unwrap();
+    let table = catalog.get("people").unwrap();
     let clock = catalog.commits();
     for at in 0..file.len() {
         for bit in 0..8 {
@@ -81,7 +81,7 @@ async fn every_truncation_and_every_addition_is_found() {
 #[tokio::test]
 async fn blocks_of_another_backup_or_in_another_order_are_found() {
     let (catalog, one) = small().await;
-    write(&catalog.table("people").unwrap(), &[Term::from(1), Term::from("x")]).await;
+    write(&catalog.get("people").unwrap(), &[Term::from(1), Term::from("x")]).await;
     let two = backup(&catalog).await;
     let cut = one.len() - 40;
     let mixed = [&one[..cut], &two[two.len() - 40..]].concat();

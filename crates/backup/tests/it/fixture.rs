@@ -17,7 +17,7 @@ fn path() -> std::path::PathBuf {
 /// The contents of the fixture.
 async fn model() -> std::sync::Arc<Catalog> {
     let catalog = catalog();
-    let table = catalog.create(people(Kind::Bag)).await.unwrap();
+    let table = catalog.admin().create(people(Kind::Bag)).await.unwrap();
     for (id, name) in [(1, "Ada"), (1, "Grace"), (2, "Barbara")] {
         write(&table, &[Term::from(id), Term::from(name)]).await;
     }
@@ -39,7 +39,7 @@ async fn a_backup_of_format_1_is_read() {
     assert_eq!(BackupReader::open("f", &file[..]).unwrap().header().meta.node, "test");
     let restored = catalog();
     restore_bytes(&restored, &file, &RestorePlan::default()).await.unwrap();
-    assert_eq!(rows(&restored.table("people").unwrap()), rows(&model.table("people").unwrap()));
+    assert_eq!(rows(&restored.get("people").unwrap()), rows(&model.get("people").unwrap()));
     assert_eq!(rows(restored.database(0)), rows(model.database(0)));
 }
 

@@ -19,7 +19,7 @@ fn shape(attributes: [&str; 3]) -> Schema {
 
 async fn payments() -> (Arc<Catalog>, Arc<Table>) {
     let catalog = catalog();
-    let table = catalog.create(shape(["id", "from", "to"])).await.unwrap();
+    let table = catalog.admin().create(shape(["id", "from", "to"])).await.unwrap();
     write(&table, &[Term::Int(1), Term::Int(10), Term::Int(20)]).await;
     (catalog, table)
 }
@@ -30,7 +30,7 @@ fn transform(catalog: &Arc<Catalog>) {
     let transform = move || {
         let (old, new) = (shape(["id", "from", "to"]), shape(["id", "to", "from"]));
         let reshape = Reshape::by_name(&old, &new);
-        let work = catalog.transform_table("payments", new, move |record| reshape.apply(record));
+        let work = catalog.admin().transform_table("payments", new, move |record| reshape.apply(record));
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work).unwrap();
     };
     std::thread::spawn(transform).join().unwrap();

@@ -46,7 +46,7 @@ async fn write(table: &Table, terms: &[Term]) {
 
 /// A backup of all tables as bytes.
 async fn backup(catalog: &Catalog) -> Vec<u8> {
-    let moment = catalog.moment(60_000).await;
+    let moment = catalog.admin().moment(60_000).await;
     let source = Source { catalog, moment: &moment, node: "test", id: [7; 16] };
     write_backup(&source, None, "test.backup", Vec::new(), &Progress::default()).unwrap().0
 }

@@ -29,7 +29,7 @@ fn set_field(catalog: &Catalog, key: &str, field: &str) {
 async fn an_empty_node_gets_everything_back() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let old = catalog();
-        let table = old.create(people(kind)).await.unwrap();
+        let table = old.admin().create(people(kind)).await.unwrap();
         for id in 0..1_000 {
             write(&table, &[Term::from(id % 600), Term::from(format!("name {id}"))]).await;
         }
@@ -43,7 +43,7 @@ async fn an_empty_node_gets_everything_back() {
         let reported: Vec<(&str, bool, u64)> =
             restored.tables.iter().map(|table| (table.name.as_str(), table.made, table.rows)).collect();
         assert_eq!(reported, [("db0", false, 3), ("people", true, 600)]);
-        let again = new.table("people").unwrap();
+        let again = new.get("people").unwrap();
         assert_eq!(rows(&again), rows(&table));
         assert_eq!(rows(new.database(0)), rows(old.database(0)));
         assert_eq!(again.schema().attributes(), table.schema().attributes());
@@ -57,13 +57,13 @@ async fn an_empty_node_gets_everything_back() {
 async fn each_mode_does_what_its_name_says() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let catalog = catalog();
-        let table = catalog.create(people(kind)).await.unwrap();
+        let table = catalog.admin().create(people(kind)).await.unwrap();
         write(&table, &[Term::from(1), Term::from("old")]).await;
         let file = backup(&catalog).await;
         write(&table, &[Term::from(1), Term::from("changed")]).await;
         write(&table, &[Term::from(2), Term::from("young")]).await;
         let names = async |id: i64| {
-            let found = catalog.table("people").unwrap().lookup(&Term::from(id)).await.unwrap();
+            let found = catalog.get("people").unwrap().lookup(&Term::from(id)).await.unwrap();
             let name = |object: &mnemon_table::Object| object.record().get(1)?.as_str().map(str::to_owned);
             found.iter().filter_map(name).collect::<Vec<_>>()
         };
@@ -93,9 +93,9 @@ async fn each_mode_does_what_its_name_says() {
 #[tokio::test]
 async fn an_incompatible_backup_is_rejected_before_any_change() {
     let old = catalog();
-    let table = old.create(people(Kind::Set)).await.unwrap();
+    let table = old.admin().create(people(Kind::Set)).await.unwrap();
     write(&table, &[Term::from(1), Term::from("a")]).await;
-    old.create(Schema::builder("ahead").build().unwrap()).await.unwrap();
+    old.admin().create(Schema::builder("ahead").build().unwrap()).await.unwrap();
     let file = backup(&old).await;
 
     let typed =
@@ -103,21 +103,21 @@ async fn an_incompatible_backup_is_rejected_before_any_change() {
     let wide = Schema::builder("people").attribute("a", AttributeType::Any);
     for other in [typed.build().unwrap(), wide.build().unwrap(), people(Kind::Bag)] {
         let new = catalog();
-        let present = new.create(other).await.unwrap();
+        let present = new.admin().create(other).await.unwrap();
         let refused = restore_bytes(&new, &file, &RestorePlan::default()).await;
         assert!(
             matches!(&refused, Err(BackupError::Misfit { table, .. }) if table == "people"),
             "{refused:?}"
         );
-        assert!(new.table("ahead").is_err() && present.size() == 0);
+        assert!(new.get("ahead").is_err() && present.size() == 0);
         restore_bytes(&new, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
-        assert_eq!(new.table("people").unwrap().schema().attribute_names(), ["id", "name"]);
+        assert_eq!(new.get("people").unwrap().schema().attribute_names(), ["id", "name"]);
     }
     let refused = restore_bytes(&catalog(), &file, &RestorePlan::only(["peple"], Mode::Clear)).await;
     assert!(matches!(refused, Err(BackupError::NotInBackup { table, .. }) if table == "peple"));
     let chosen = catalog();
     restore_bytes(&chosen, &file, &RestorePlan::only(["people"], Mode::Clear)).await.unwrap();
-    assert!(chosen.table("people").is_ok() && chosen.table("ahead").is_err());
+    assert!(chosen.get("people").is_ok() && chosen.get("ahead").is_err());
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn expired_records_are_not_restored() {
 #[tokio::test]
 async fn a_partially_restored_table_rejects_writes() {
     let catalog = catalog();
-    let table = catalog.create(people(Kind::Set)).await.unwrap();
+    let table = catalog.admin().create(people(Kind::Set)).await.unwrap();
     for id in 0..20 {
         write(&table, &[Term::from(id), Term::from("old")]).await;
     }
@@ -153,7 +153,7 @@ async fn a_partially_restored_table_rejects_writes() {
     let before = rows(&table);
     let stopped = broken(Mode::Recreate).await;
     assert!(matches!(stopped, Err(BackupError::Corrupt { .. })), "{stopped:?}");
-    assert_eq!(rows(&catalog.table("people").unwrap()), before);
+    assert_eq!(rows(&catalog.get("people").unwrap()), before);
     write(&table, &[Term::from(21), Term::from("young")]).await;
 
     let stopped = broken(Mode::Clear).await;

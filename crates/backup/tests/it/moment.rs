@@ -15,7 +15,7 @@ const EACH: i64 = 100;
 
 /// Moves money between two tables in transactions until `stop` is set.
 async fn transfers(catalog: Arc<Catalog>, stop: Arc<AtomicBool>, seed: i64) -> u64 {
-    let (left, right) = (catalog.table("left").unwrap(), catalog.table("right").unwrap());
+    let (left, right) = (catalog.get("left").unwrap(), catalog.get("right").unwrap());
     let (mut done, mut number) = (0, seed);
     while !stop.load(Relaxed) {
         number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -45,7 +45,7 @@ async fn transfers(catalog: Arc<Catalog>, stop: Arc<AtomicBool>, seed: i64) -> u
 async fn a_backup_is_consistent_across_tables_under_concurrent_writes() {
     let catalog = catalog();
     for name in ["left", "right"] {
-        let table = catalog.create(Schema::builder(name).build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(Schema::builder(name).build().unwrap()).await.unwrap();
         for key in 0..ACCOUNTS {
             write(&table, &[Term::from(key), Term::from(EACH)]).await;
         }

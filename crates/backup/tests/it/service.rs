@@ -35,12 +35,12 @@ async fn a_node_that_has_not_caught_up_restores_only_its_existing_local_tables()
     backups.finish_upload("replicated").await.unwrap();
     let plan = RestorePlan::only(["people"], Mode::Clear);
 
-    backups.catalog().expect_groups();
+    backups.catalog().write_directory().expect_groups();
     assert_eq!(backups.restore("replicated", plan.clone()).await.unwrap_err().word(), "NOQUORUM");
-    backups.catalog().groups_are_here();
-    backups.catalog().create(people(Kind::Set)).await.unwrap();
+    backups.catalog().admin().groups_are_here();
+    backups.catalog().admin().create(people(Kind::Set)).await.unwrap();
     backups.create(Some("local".to_owned()), None).await.unwrap();
-    backups.catalog().expect_groups();
+    backups.catalog().write_directory().expect_groups();
     assert_eq!(backups.restore("local", plan).await.unwrap().tables.len(), 1);
 }
 
@@ -79,9 +79,9 @@ async fn a_restarted_node_removes_only_its_own_drafts_from_a_shared_directory() 
 async fn only_a_complete_backup_of_all_tables_clears_a_failure_and_resets_the_age() {
     let directory = empty_directory("complete-backups");
     let backups = service("n1", &directory);
-    backups.catalog().create(people(Kind::Set)).await.unwrap();
+    backups.catalog().admin().create(people(Kind::Set)).await.unwrap();
     let state = || (backups.statistics().failure.is_some(), backups.newest_age_ms().is_some());
-    backups.catalog().expect_groups();
+    backups.catalog().write_directory().expect_groups();
     backups.create_scheduled().await.unwrap();
     backups.create(Some("partial".to_owned()), None).await.unwrap();
     assert_eq!(state(), (true, false));
@@ -89,7 +89,7 @@ async fn only_a_complete_backup_of_all_tables_clears_a_failure_and_resets_the_ag
     restarted.newest_ms().await.unwrap();
     assert_eq!(restarted.newest_age_ms(), None);
 
-    backups.catalog().groups_are_here();
+    backups.catalog().admin().groups_are_here();
     backups.create(Some("selected".to_owned()), Some(vec!["people".to_owned()])).await.unwrap();
     assert_eq!(state(), (true, false));
     backups.create(Some("complete".to_owned()), None).await.unwrap();
@@ -99,7 +99,7 @@ async fn only_a_complete_backup_of_all_tables_clears_a_failure_and_resets_the_ag
 #[tokio::test]
 async fn a_restore_job_reports_its_progress_while_it_runs() {
     let backups = service("n1", &empty_directory("restore-progress"));
-    let table = backups.catalog().create(Schema::builder("t").build().unwrap()).await.unwrap();
+    let table = backups.catalog().admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     write(&table, &[Term::Int(1), Term::Int(2)]).await;
     let file_bytes = backups.create(Some("one".to_owned()), None).await.unwrap().bytes;
     assert_eq!(backups.progress().total_bytes(), None);

@@ -12,14 +12,14 @@ async fn formulas_stay_text_and_both_kinds_of_export_import_to_the_same_records(
     let catalog = catalog();
     let schema =
         Schema::builder("t").attributes(parse_attributes("id:int,text:string,untyped,name:atom").unwrap());
-    let table = catalog.create(schema.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
     for (id, text) in
         (-9..).zip(["=SUM(1,2)", "+1", "-x", "@x", " =x", "\t=x", "'=x", "'", "\"=x\"", "it's", "-5"])
     {
         write(&table, &[Term::from(id), Term::from(text), Term::from(text), Term::atom(text)]).await;
     }
     let (expected, moment, mut safe, mut plain) =
-        (rows(&table), catalog.moment(60_000).await, Vec::new(), Vec::new());
+        (rows(&table), catalog.admin().moment(60_000).await, Vec::new(), Vec::new());
     export_for_spreadsheet(&moment, &moment.tables()[0], false, &mut safe, &Progress::default()).unwrap();
     export(&moment, &moment.tables()[0], TextFormat::Csv, &mut plain, &Progress::default()).unwrap();
     let [safe, plain] = [safe, plain].map(|text| String::from_utf8(text).unwrap());

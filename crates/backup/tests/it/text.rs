@@ -85,7 +85,7 @@ fn term_of(takes: AttributeType) -> BoxedStrategy<Term> {
 }
 
 async fn exported(catalog: &Catalog, name: &str, format: impl Into<TextOptions>) -> Vec<u8> {
-    let moment = catalog.moment(60_000).await;
+    let moment = catalog.admin().moment(60_000).await;
     let table_snapshot =
         moment.tables().iter().find(|table_snapshot| table_snapshot.schema.name() == name).unwrap();
     let mut out = Vec::new();
@@ -101,7 +101,7 @@ async fn round_trip(kind: Kind, records: &[(Term, Vec<Term>)]) {
         .iter()
         .enumerate()
         .fold(builder, |builder, (number, takes)| builder.attribute(named(number), *takes));
-    let table = catalog.create(builder.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(builder.build().unwrap()).await.unwrap();
     for (key, terms) in records {
         let terms: Vec<&Term> = std::iter::once(key).chain(terms).collect();
         table.write(Record::new(terms).unwrap().as_ref()).await.unwrap();
@@ -136,7 +136,7 @@ proptest! {
 
 async fn people_table() -> (Arc<Catalog>, Arc<Table>) {
     let catalog = catalog();
-    let table = catalog.create(people(Kind::Set)).await.unwrap();
+    let table = catalog.admin().create(people(Kind::Set)).await.unwrap();
     (catalog, table)
 }
 
@@ -334,7 +334,7 @@ async fn exported_expiry_times_are_imported() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let catalog = catalog();
         let schema = people(kind).alter().ttl_ms(5_000).build().unwrap();
-        let table = catalog.create(schema).await.unwrap();
+        let table = catalog.admin().create(schema).await.unwrap();
         let now_ms = catalog.now_ms();
         let record = |id: i64| Record::new(&[Term::from(id), Term::from("x")]).unwrap();
         let all: Vec<Record> = (0..3).map(record).collect();

@@ -11,7 +11,7 @@ use crate::{backup, catalog, people};
 async fn only_a_complete_upload_becomes_a_backup() {
     let (catalog, directory) = (catalog(), Path::new(env!("CARGO_TARGET_TMPDIR")).join("uploads"));
     drop(std::fs::remove_dir_all(&directory));
-    catalog.create(people(Kind::Set)).await.unwrap();
+    catalog.admin().create(people(Kind::Set)).await.unwrap();
     let file = backup(&catalog).await;
     let backups = Backups::new(catalog, "n1", BackupPaths { backups: Some(directory.clone()), data: None });
     let upload = async |name, offset, chunk: &[u8]| {

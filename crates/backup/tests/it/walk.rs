@@ -13,12 +13,13 @@ async fn a_backup_is_rewritten_with_another_shape_and_without_a_table() {
     for kind in [Kind::Set, Kind::Bag] {
         let name = format!("{kind:?}").to_lowercase();
         let schema = Schema::builder(&name).kind(kind).attribute("id", AttributeType::Int);
-        let table = old.create(schema.attribute("n", AttributeType::Int).build().unwrap()).await.unwrap();
+        let table =
+            old.admin().create(schema.attribute("n", AttributeType::Int).build().unwrap()).await.unwrap();
         for id in 0..10 {
             write(&table, &[Term::from(id % 5), Term::from(id)]).await;
         }
     }
-    old.create(people(Kind::Set)).await.unwrap();
+    old.admin().create(people(Kind::Set)).await.unwrap();
     let key = b"k"[..].into();
     let put = Op::Put {
         key,
@@ -74,5 +75,5 @@ async fn a_backup_is_rewritten_with_another_shape_and_without_a_table() {
     assert_eq!(sum, 2 * (1 + 2 + 3 + 4) + 4 * (6 + 7 + 8 + 9));
     let restored = catalog();
     restore_bytes(&restored, &new, &RestorePlan::default()).await.unwrap();
-    assert_eq!(restored.table("bag").unwrap().lookup(&Term::from(2)).await.unwrap().len(), 2);
+    assert_eq!(restored.get("bag").unwrap().lookup(&Term::from(2)).await.unwrap().len(), 2);
 }

@@ -60,7 +60,7 @@ impl Embedded {
                 // Retry until the other nodes have joined.
                 let made = async {
                     loop {
-                        match node.catalog().create(schema.clone()).await {
+                        match node.catalog().admin().create(schema.clone()).await {
                             Err(TableError::BadSchema(_)) => {
                                 tokio::time::sleep(Duration::from_millis(50)).await;
                             }
@@ -96,8 +96,8 @@ impl Embedded {
             schema = schema.partitioned(partitions);
         }
         let schema = schema.placement(Placement::Count(copies)).build()?;
-        self.runtime.block_on(self.catalog.create_anywhere(schema))?;
-        Ok(self.runtime.block_on(self.catalog.open_anywhere(&name))?)
+        self.runtime.block_on(self.catalog.admin().create_anywhere(schema))?;
+        Ok(self.runtime.block_on(self.catalog.open(&name))?)
     }
 
     /// Transfers per second between random accounts.

@@ -41,7 +41,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
             .storage(Storage::DiscOnly)
             .durability(Durability::Interval(1_000))
             .build()?;
-        let table = node.catalog().create(schema).await?;
+        let table = node.catalog().admin().create(schema).await?;
         let (fill, ()) = timed(async { fill(&table, rows) }).await?;
         let (scan, found) = timed(async { Ok(table.fold(0_u64, |count, _| count + 1).await?) }).await?;
         if found != rows {

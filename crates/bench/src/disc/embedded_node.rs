@@ -56,7 +56,7 @@ async fn create(node: &Node, name: &str, durability: Durability) -> Result<Arc<T
         .storage(Storage::Disc)
         .durability(durability)
         .build()?;
-    Ok(node.catalog().create(schema).await?)
+    Ok(node.catalog().admin().create(schema).await?)
 }
 
 impl DiscFixture {
@@ -98,7 +98,7 @@ impl DiscFixture {
             let began = clock::now();
             let node = self.start(true).await?;
             node.wait_for_tables(&["few"], WAIT_TIMEOUT).await?;
-            let found = node.catalog().table("few")?.read(&Term::from(&b"key:000000000007"[..])).await?;
+            let found = node.catalog().get("few")?.read(&Term::from(&b"key:000000000007"[..])).await?;
             let first_read_ms = began.elapsed().as_secs_f64() * 1e3;
             found.ok_or_else(|| failed("a record of the small table is missing"))?;
             node.loaded().await.map_err(failed)?;
@@ -107,7 +107,7 @@ impl DiscFixture {
             let began = clock::now();
             let node = self.start(false).await?;
             let load_ms = began.elapsed().as_secs_f64() * 1e3;
-            let rows = node.catalog().table("rows")?;
+            let rows = node.catalog().get("rows")?;
             if rows.size() != self.records as usize {
                 return Err(failed(format!("loaded {} records, expected {}", rows.size(), self.records)));
             }
@@ -146,7 +146,7 @@ fn overwrite_rate(table: &Table, phase: Duration, keys: u32) -> Result<f64, Erro
 
 /// Durable commits per second, and the mean number of commits per sync.
 async fn commit(node: &Node, phase: Duration) -> Result<(f64, f64), Error> {
-    let table = node.catalog().table("durable")?;
+    let table = node.catalog().get("durable")?;
     let before = node.disc_facts().unwrap_or_default();
     let began = clock::now();
     let tasks: Vec<_> = (0..WRITERS)

@@ -93,7 +93,7 @@ impl GroupController {
         is_skipped: impl Fn(&str, &str) -> bool,
         count: usize,
     ) -> Option<Vec<(String, Step)>> {
-        let (all, mut plan) = (self.catalog.everything_partitioned(), Plan::default());
+        let (all, mut plan) = (self.catalog.directory().everything_partitioned(), Plan::default());
         for (table, (whole, of)) in all.iter().enumerate() {
             let places = of.names().iter().enumerate().filter(|(_, name)| is_skipped(whole, name));
             plan.skipped.extend(places.map(|(partition, _)| (table, partition)));
@@ -115,7 +115,7 @@ impl GroupController {
     }
 
     fn holders(&self, partition: &str) -> Option<Vec<u128>> {
-        match self.catalog.group_of(partition) {
+        match self.catalog.directory().group_of(partition) {
             Some(group) => self.nodes_of(group),
             // The partition was dropped in order to be recreated, and the recreation was interrupted.
             None => Some(Vec::new()),
@@ -145,7 +145,7 @@ impl GroupController {
         step: &Step,
         term: (u64, Instant),
     ) -> Result<(), String> {
-        let placement = || (self.catalog.group_of(partition), self.holders(partition));
+        let placement = || (self.catalog.directory().group_of(partition), self.holders(partition));
         let planned = placement();
         let mut sources = Vec::new();
         if step.is_empty {
@@ -183,10 +183,17 @@ impl GroupController {
 
     /// Whether a partition is served under a lease, by a member that is not known to have stopped.
     fn may_have_lease(&self, main: &RaftReplica, partition: &str) -> bool {
-        let of = self.catalog.whole_of(partition).and_then(|table| self.catalog.partitions_of(table));
+        let of = self
+            .catalog
+            .directory()
+            .whole_of(partition)
+            .and_then(|table| self.catalog.directory().partitions_of(table));
         let (mut holders, members) = (self.holders(partition).unwrap_or_default(), self.copies.members());
-        let placed =
-            self.catalog.group_of(partition).and_then(|group| main.groups().borrow().get(&group).cloned());
+        let placed = self
+            .catalog
+            .directory()
+            .group_of(partition)
+            .and_then(|group| main.groups().borrow().get(&group).cloned());
         holders.extend(placed.unwrap_or_default().sources);
         let may_run = |node| self.peers.absence(NodeId(node)).is_none_or(|absence| !absence.is_stopped());
         of.is_some_and(|of| of.needs_lease())
@@ -225,19 +232,23 @@ impl GroupController {
 
     /// Recreates a partition, empty, after all of its nodes have stopped.
     async fn renew(&self, main: &RaftReplica, partition: &str, nodes: &[u128]) -> Result<(), String> {
-        let of = self.catalog.whole_of(partition).and_then(|table| self.catalog.partitions_of(table));
+        let of = self
+            .catalog
+            .directory()
+            .whole_of(partition)
+            .and_then(|table| self.catalog.directory().partitions_of(table));
         let cause = loss_of_memory(of.map_or(1, |of| of.partition_layout.copies.into()));
         record_loss(main, &self.catalog, cause, [partition.to_owned()]).await?;
         tracing::warn!(partition, "all nodes holding a RAM partition have stopped; recreating it empty");
         let placement = Placement::Nodes(self.copies.names_of(nodes));
-        self.catalog.renew_partition(partition, placement).await.map_err(|cause| cause.to_string())
+        self.catalog.admin().renew_partition(partition, placement).await.map_err(|cause| cause.to_string())
     }
 
     /// Moves a partition to `nodes`.
     async fn hand_on(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
         let names = self.copies.names_of(nodes);
-        if let Some(group) = self.catalog.group_of(partition)
-            && self.catalog.eventual_partition(group).is_some()
+        if let Some(group) = self.catalog.directory().group_of(partition)
+            && self.catalog.directory().eventual_partition(group).is_some()
         {
             let is_lost = |node| {
                 let absence = self.peers.absence(node).filter(|_| !nodes.contains(&node.0));
@@ -247,11 +258,15 @@ impl GroupController {
             };
             return self.move_eventual(group, &names, is_lost).await;
         }
-        self.catalog.place_any(partition, Placement::Nodes(names)).await.map_err(|cause| cause.to_string())
+        self.catalog
+            .admin()
+            .place_any(partition, Placement::Nodes(names))
+            .await
+            .map_err(|cause| cause.to_string())
     }
 
     /// Whether a partition is already moving, or its whole table is being copied.
     fn is_busy(&self, table: &str, partition: &str) -> bool {
-        self.catalog.job_of(partition).is_some() || self.catalog.is_moving(table)
+        self.catalog.admin().job_of(partition).is_some() || self.catalog.is_moving(table)
     }
 }

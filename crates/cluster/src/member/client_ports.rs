@@ -74,7 +74,7 @@ impl Topology for ClusterTables {
             self.controller.copies.members().iter().filter_map(shown).unzip();
         let mut firsts = vec![0_usize; nodes.len()];
         let holders = |table: &String| {
-            let group = self.controller.catalog.group_of(table);
+            let group = self.controller.catalog.directory().group_of(table);
             let holders = group.and_then(|group| self.controller.nodes_of(group));
             let place = |node: &u128| numbers.iter().position(|known| known == node);
             let mut holders: Vec<usize> = holders.unwrap_or_default().iter().filter_map(place).collect();

@@ -61,7 +61,7 @@ impl ClusterStatus {
                 ..Alarm::default()
             });
         }
-        let all = self.catalog.everything_partitioned().into_iter();
+        let all = self.catalog.directory().everything_partitioned().into_iter();
         let single = all.filter(|(_, of)| of.partition_layout.copies == 1);
         alarms.extend(one_copy(&single.map(|(name, _)| name).collect::<Vec<_>>()));
         alarms.extend(self.users_differ(&members));

@@ -86,7 +86,7 @@ impl EventualReplicas {
     ) -> Self {
         let everywhere = Arc::new(new_replica(catalog.group_store(Box::new(clock.clone())), member, &name));
         everywhere.expect_time();
-        catalog.add_eventual(everywhere.clone());
+        catalog.write_directory().add_eventual(everywhere.clone());
         Self {
             member,
             name,
@@ -171,7 +171,7 @@ impl GroupController {
         let partitions = replicas.partitions.lock().clone();
         // From now on forwarded requests are refused, and their senders retry on another node.
         for LocalPartition { replica, .. } in partitions.values() {
-            self.catalog.remove_group(&(replica.clone() as Arc<dyn Group>));
+            self.catalog.write_directory().remove_group(&(replica.clone() as Arc<dyn Group>));
             replica.refuse_writes();
         }
         let everywhere = &replicas.everywhere;

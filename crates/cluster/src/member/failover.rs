@@ -119,7 +119,9 @@ impl GroupController {
         let held = Vec::from_iter(main.member.groups().borrow().iter().filter_map(held));
         let alarms = self.copies.members().into_iter().filter_map(|member| {
             let groups = held.iter().filter(|(_, node)| *node == member.node);
-            let tables = Vec::from_iter(groups.flat_map(|(group, _)| self.catalog.tables_of_group(*group)));
+            let tables = Vec::from_iter(
+                groups.flat_map(|(group, _)| self.catalog.directory().tables_of_group(*group)),
+            );
             (!tables.is_empty()).then(|| Alarm {
                 name: "last_copy".to_owned(),
                 text: format!("{} has the only current copy of {}", member.name, table_list(&tables)),

@@ -97,7 +97,7 @@ pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, 
             host.serve_commands(protocol, request, MAX_REPLY_BYTES).await
         }
         Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
-        Protocol::Cut => catalog.serve_cut(request).await,
+        Protocol::Cut => catalog.admin().serve_cut(request).await,
         Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
         Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Backup => None,
     };

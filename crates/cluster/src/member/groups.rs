@@ -406,7 +406,7 @@ impl GroupController {
         let member = copy.member.clone();
         self.copies.remove(copy.links.group());
         let replica: Arc<dyn Group> = member.clone();
-        self.catalog.remove_group(&replica);
+        self.catalog.write_directory().remove_group(&replica);
         mnemon_platform::spawn_blocking(move || member.close()).await.map_err(|stopped| stopped.to_string())
     }
 }

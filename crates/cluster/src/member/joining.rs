@@ -79,7 +79,7 @@ impl Entering {
     async fn join_and_serve(&mut self) -> Result<(), String> {
         // Load local tables first, to detect name conflicts with the cluster's tables.
         self.local_tables.clone().await?;
-        self.catalog.hold_empty_databases();
+        self.catalog.write_directory().hold_empty_databases();
         let clock = Arc::new(GroupClock::new({
             // Weak to avoid a cycle: the catalog owns the group, which owns the clock.
             let catalog = Arc::downgrade(&self.catalog);
@@ -179,7 +179,7 @@ impl Entering {
     /// cluster's hash seed.
     async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
         // From now on, block local writes that the cluster's databases would shadow.
-        let kept = self.catalog.await_databases();
+        let kept = self.catalog.admin().await_databases();
         let request = encode(&Request::Join { node: self.own(0), kept });
         loop {
             let Resolved { addresses, failures: mut causes } = resolved(&self.peers, &self.join).await;
@@ -262,7 +262,7 @@ impl Entering {
         let member = opening.member().clone();
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
-        catalog.add_group(member.clone());
+        catalog.write_directory().add_group(member.clone());
         let has_crashed = self.controller.record_start().await;
         // Cannot fail: a node enters its cluster only once.
         let _ = peers.eventual.set(EventualReplicas::new(
@@ -274,7 +274,7 @@ impl Entering {
         ));
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
-        catalog.release_held_databases();
+        catalog.write_directory().release_held_databases();
         self.give.send_replace(Some(member.clone()));
         announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
@@ -290,7 +290,7 @@ impl Entering {
         }
         self.controller.caught_up(&member).await;
         self.controller.eventual_caught_up().await;
-        self.catalog.groups_are_here();
+        self.catalog.admin().groups_are_here();
         self.place_databases(&member).await?;
         peers.has_joined.store(true, Ordering::SeqCst);
         Ok(())
@@ -305,7 +305,7 @@ impl Entering {
         }
         for number in 0..DATABASES {
             let name = format!("db{number}");
-            while let Err(cause) = self.catalog.place_table(&name, self.copies.clone()).await {
+            while let Err(cause) = self.catalog.admin().place_table(&name, self.copies.clone()).await {
                 // A full disk causes both kinds of error. Placing a database twice is harmless.
                 let is_transient = cause.is_retryable() || matches!(cause, TableError::OutcomeUnknown(_));
                 let cause = format!("cannot replicate {name} to all nodes: {cause}");

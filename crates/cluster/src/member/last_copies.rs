@@ -54,7 +54,7 @@ impl GroupController {
     /// The other nodes of a RAM group with tables, if this node has its rows and none of them has.
     async fn nodes_without_rows(&self, group: u32, placed: &Placed) -> Vec<NodeId> {
         let has_rows = self.copies.get(group).is_some_and(|copy| !copy.member.awaits_first_snapshot());
-        if !placed.is_in_ram() || !has_rows || self.catalog.tables_of_group(group).is_empty() {
+        if !placed.is_in_ram() || !has_rows || self.catalog.directory().tables_of_group(group).is_empty() {
             return Vec::new();
         }
         let others = Vec::from_iter(

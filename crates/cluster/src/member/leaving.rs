@@ -210,8 +210,8 @@ impl ClusterStatus {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
         let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.relies_on(own));
-        let last = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group));
-        let last: Vec<String> = last.filter(|table| !self.catalog.is_partition(table)).collect();
+        let last = alone.flat_map(|(group, _)| self.catalog.directory().tables_of_group(*group));
+        let last: Vec<String> = last.filter(|table| !self.catalog.directory().is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
             let message = format!(
@@ -239,7 +239,7 @@ impl ClusterStatus {
                 })
             };
             let mut claims =
-                self.catalog.group_claims().map_err(|cause| refused("ERR", cause.to_string()))?;
+                self.catalog.directory().group_claims().map_err(|cause| refused("ERR", cause.to_string()))?;
             claims.retain(|(group, _)| is_awaited(*group));
             let tables: Vec<String> = claims.into_iter().map(|(_, table)| table).collect();
             if tables.is_empty() {
@@ -259,10 +259,10 @@ impl ClusterStatus {
     /// Waits for the balancer to move this node's partitions.
     async fn move_partitions_away(&self, progress: &SchemaJob) -> Result<(), Failure> {
         let left = || {
-            let all = self.catalog.everything_partitioned();
+            let all = self.catalog.directory().everything_partitioned();
             all.iter()
                 .flat_map(|(_, of)| of.names())
-                .filter(|name| self.catalog.placed_here(name).is_some())
+                .filter(|name| self.catalog.directory().placed_here(name).is_some())
                 .count()
                 + self.peers.eventual.get().map_or(0, EventualReplicas::in_transit)
         };

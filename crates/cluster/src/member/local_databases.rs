@@ -6,7 +6,7 @@ use mnemon_table::Catalog;
 pub(super) fn log(catalog: &Catalog) {
     let local: Vec<usize> = catalog
         .databases()
-        .filter(|(_, table)| !table.is_shared() && catalog.group_of(&table.name()).is_none())
+        .filter(|(_, table)| !table.is_shared() && catalog.directory().group_of(&table.name()).is_none())
         .map(|(number, _)| number)
         .collect();
     if let Some(first) = local.first() {

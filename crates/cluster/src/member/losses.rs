@@ -22,7 +22,7 @@ const MAX_NAMED_TABLES: usize = 20;
 
 /// The sorted names of the tables that these tables or partitions belong to.
 pub(super) fn whole_tables(catalog: &Catalog, parts: impl IntoIterator<Item = String>) -> BTreeSet<String> {
-    parts.into_iter().map(|part| catalog.whole_of(&part).unwrap_or(&part).to_owned()).collect()
+    parts.into_iter().map(|part| catalog.directory().whole_of(&part).unwrap_or(&part).to_owned()).collect()
 }
 
 /// The cause for a RAM table that has lost all its copies.
@@ -51,9 +51,10 @@ pub(super) async fn record_loss(
 
 /// Records that a node has gone without handing over its last writes to eventual tables.
 pub(super) async fn record_unconfirmed_writes(main: &RaftReplica, catalog: &Catalog) -> Result<(), String> {
-    let mut tables =
-        Vec::from_iter(catalog.tables().iter().filter(|of| of.schema().is_eventual()).map(|of| of.name()));
-    let partitioned = catalog.everything_partitioned().into_iter();
+    let mut tables = Vec::from_iter(
+        catalog.directory().tables().iter().filter(|of| of.schema().is_eventual()).map(|of| of.name()),
+    );
+    let partitioned = catalog.directory().everything_partitioned().into_iter();
     tables.extend(
         partitioned
             .filter(|(_, of)| of.partition_layout.consistency == Consistency::Eventual)
@@ -94,7 +95,7 @@ impl GroupController {
         group: u32,
         cause: LossCause,
     ) -> Result<(), String> {
-        record_loss(main, &self.catalog, cause, self.catalog.tables_of_group(group)).await
+        record_loss(main, &self.catalog, cause, self.catalog.directory().tables_of_group(group)).await
     }
 
     /// Marks this node as running, and returns whether its previous run has ended with unconfirmed writes.
@@ -145,7 +146,7 @@ impl GroupController {
                     "acknowledged writes may be lost, because most of the current copies are gone",
                 ),
                 LossCause::Recovery => {
-                    loss.tables = whole_tables(&self.catalog, self.catalog.shared_names());
+                    loss.tables = whole_tables(&self.catalog, self.catalog.directory().shared_names());
                     (
                         Severity::Critical,
                         "acknowledged writes may be lost, because the cluster was recovered without a quorum",
@@ -160,7 +161,7 @@ impl GroupController {
         );
         let tables = whole_tables(
             &self.catalog,
-            lost.into_iter().flat_map(|group| self.catalog.tables_of_group(group)),
+            lost.into_iter().flat_map(|group| self.catalog.directory().tables_of_group(group)),
         );
         if !tables.is_empty() {
             let what = "all nodes that had some of their rows have been removed from the cluster";

@@ -63,7 +63,7 @@ impl GroupController {
         let others = logs.iter().map(|log| log.member).filter(|other| *other != own).collect();
         let started = main.start_disc_generation(group, placed.registry.generation, &voter, others).await;
         if started.map_err(|cause| cause.to_string())? {
-            let prepared = self.catalog.prepare_recovery(group, &*copy.member).await;
+            let prepared = self.catalog.admin().prepare_recovery(group, &*copy.member).await;
             if prepared.is_ok() {
                 let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
                 copy.member.recover(Survivors { voter, learners: [].into(), last_member });
@@ -126,9 +126,9 @@ impl GroupController {
         if placed.registry.generation == 0 {
             return Ok(());
         }
-        for table in self.catalog.missing_tables(copy.links.group(), &*copy.member).await? {
+        for table in self.catalog.admin().missing_tables(copy.links.group(), &*copy.member).await? {
             let lost_group = main.make_group(Vec::new(), None, GroupStorage::DISC, self.group_slots).await?;
-            self.catalog.mark_lost(table, &*copy.member, lost_group).await?;
+            self.catalog.admin().mark_lost(table, &*copy.member, lost_group).await?;
         }
         Ok(())
     }
@@ -165,7 +165,7 @@ impl GroupController {
             return Ok(false);
         }
         main.place_group(group, Vec::new(), placed.copies).await.map_err(|cause| cause.to_string())?;
-        let tables = self.catalog.tables_of_group(group).join(", ");
+        let tables = self.catalog.directory().tables_of_group(group).join(", ");
         tracing::warn!(
             group,
             tables,

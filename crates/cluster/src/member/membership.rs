@@ -187,7 +187,7 @@ async fn agree(
 
 /// The reason to reject a joining node whose local data would be shadowed by the cluster's tables.
 fn find_name_conflict(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> Option<String> {
-    let shared = catalog.shared_names();
+    let shared = catalog.directory().shared_names();
     let find_name_conflict: Vec<String> = kept
         .iter()
         .filter(|(name, _)| shared.contains(name))

@@ -101,7 +101,7 @@ impl GroupController {
     /// The groups without a leader, and the eventual partitions without a reachable node.
     async fn find_outages(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
         let mut groups = self.failing_groups(main).await;
-        for group in self.catalog.eventual_partitions() {
+        for group in self.catalog.directory().eventual_partitions() {
             if let Some(nodes) = self.nodes_of_eventual(group)
                 && !nodes.iter().any(|node| self.peers.can_reach(*node))
             {
@@ -124,10 +124,12 @@ impl GroupController {
         for (group, outage) in groups {
             alarms.extend(self.whole_tables(*group).iter().map(|table| outage.alarm(table, table)));
         }
-        for (table, partitioned) in self.catalog.everything_partitioned() {
-            alarms.extend(partitioned.names().iter().find_map(|part| match self.catalog.group_of(part) {
-                Some(group) => Some(groups.get(&group)?.alarm(&table, part)),
-                None => Some(Outage::Lost.alarm(&table, part)),
+        for (table, partitioned) in self.catalog.directory().everything_partitioned() {
+            alarms.extend(partitioned.names().iter().find_map(|part| {
+                match self.catalog.directory().group_of(part) {
+                    Some(group) => Some(groups.get(&group)?.alarm(&table, part)),
+                    None => Some(Outage::Lost.alarm(&table, part)),
+                }
             }));
         }
         alarms
@@ -136,18 +138,19 @@ impl GroupController {
     /// The unpartitioned tables of a group.
     fn whole_tables(&self, group: u32) -> Vec<String> {
         if group == MAIN {
-            let is_in_main =
-                |name: &String| self.catalog.table(name).is_ok_and(|table| table.id().slot() == Some(MAIN));
-            return self.catalog.shared_names().into_iter().filter(is_in_main).collect();
+            let is_in_main = |name: &String| {
+                self.catalog.directory().replica(name).is_ok_and(|table| table.id().slot() == Some(MAIN))
+            };
+            return self.catalog.directory().shared_names().into_iter().filter(is_in_main).collect();
         }
-        let tables = self.catalog.tables_of_group(group).into_iter();
-        tables.filter(|name| !self.catalog.is_partition(name)).collect()
+        let tables = self.catalog.directory().tables_of_group(group).into_iter();
+        tables.filter(|name| !self.catalog.directory().is_partition(name)).collect()
     }
 
     /// The strong data groups that have tables and no leader.
     async fn failing_groups(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
         let mut groups = main.groups().borrow().clone();
-        groups.retain(|group, _| !self.catalog.tables_of_group(*group).is_empty());
+        groups.retain(|group, _| !self.catalog.directory().tables_of_group(*group).is_empty());
         let check = |(group, placed): (u32, Placed)| {
             let this = self.clone();
             async move {

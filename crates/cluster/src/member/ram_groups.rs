@@ -108,7 +108,11 @@ impl GroupController {
             if !has_every_write(&voters, is_one_of_two, |voter| registry.replicas.contains_key(&voter)) {
                 self.record_group_loss(main, group, LossCause::Rollback).await?;
             }
-            self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
+            self.catalog
+                .admin()
+                .prepare_recovery(group, &*copy.member)
+                .await
+                .map_err(|cause| cause.to_string())?;
             tracing::warn!(
                 group,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
@@ -195,7 +199,7 @@ impl GroupController {
     /// may have acknowledged writes. Waiting delays no other step, since they all need the main group too.
     async fn recreate_tables(&self, group: u32, replica: Arc<RaftReplica>) -> Result<(), String> {
         let (tables_group, mut reported): (Arc<dyn Group>, _) = (replica.clone(), None);
-        while let Err(cause) = self.catalog.make_tables_again(group, &tables_group).await {
+        while let Err(cause) = self.catalog.admin().make_tables_again(group, &tables_group).await {
             if replica.closed().is_some() {
                 return Err(cause.to_string());
             }

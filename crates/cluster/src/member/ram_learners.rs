@@ -46,7 +46,7 @@ impl GroupController {
             if directory.membership().is_none() {
                 copy.member.save_to(directory).await.map_err(|cause| cause.to_string())?;
             }
-            let tables = self.catalog.tables_of_group(group).join(", ");
+            let tables = self.catalog.directory().tables_of_group(group).join(", ");
             tracing::warn!(
                 group,
                 tables,

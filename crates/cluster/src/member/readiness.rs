@@ -67,7 +67,7 @@ impl GroupController {
     pub(super) fn missing_rows_alarm(&self) -> Option<Alarm> {
         let mut groups = self.missing.borrow().clone();
         groups.retain(|_, is_awaited| !*is_awaited);
-        let strong = groups.into_keys().flat_map(|group| self.catalog.tables_of_group(group));
+        let strong = groups.into_keys().flat_map(|group| self.catalog.directory().tables_of_group(group));
         let tables =
             Vec::from_iter(whole_tables(&self.catalog, strong.chain(self.unloaded_eventual_tables())));
         (!tables.is_empty()).then(|| Alarm {
@@ -111,7 +111,7 @@ impl GroupController {
                 probed_at = Instant::now();
                 let is_awaited = source_at.elapsed() < SOURCE_WITHIN;
                 if std::mem::replace(&mut was_awaited, is_awaited) && !is_awaited {
-                    let tables = self.catalog.tables_of_group(group).join(", ");
+                    let tables = self.catalog.directory().tables_of_group(group).join(", ");
                     tracing::warn!(
                         group,
                         tables,

@@ -33,9 +33,10 @@ impl ClusterStatus {
         let holdings = self.controller.survey(MAIN, &known).await;
         let survives =
             |node: &u128| known.iter().zip(&holdings).any(|(of, has)| of.node == *node && has.is_some());
-        let mut without_copy = self.catalog.remote_tables();
+        let mut without_copy = self.catalog.directory().remote_tables();
         without_copy.retain(|table| {
-            let nodes = self.catalog.group_of(table).and_then(|group| self.controller.nodes_of(group));
+            let nodes =
+                self.catalog.directory().group_of(table).and_then(|group| self.controller.nodes_of(group));
             nodes.is_some_and(|nodes| !nodes.iter().any(survives))
         });
         let describe = |(member, holding): (&Member, &Option<Holding>)| Survivor {

@@ -99,9 +99,9 @@ pub(super) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: 
 /// Whether the node has no table other than empty databases. A write that races with this check is not destroyed,
 /// because the node's files are only moved aside.
 fn is_empty(catalog: &Catalog) -> bool {
-    catalog.remote_tables().is_empty()
-        && catalog.everything_partitioned().is_empty()
-        && catalog.tables().iter().all(|table| table.is_database() && table.size() == 0)
+    catalog.directory().remote_tables().is_empty()
+        && catalog.directory().everything_partitioned().is_empty()
+        && catalog.directory().tables().iter().all(|table| table.is_database() && table.size() == 0)
 }
 
 /// The alarm of a member that another cluster also takes for its own.

@@ -23,7 +23,7 @@ impl ClusterStatus {
 
     /// Checks that the other nodes can hold all copies of every partition. The leader checks this again for each move.
     pub fn check_can_shed(&self) -> Result<(), String> {
-        let tables = self.catalog.everything_partitioned();
+        let tables = self.catalog.directory().everything_partitioned();
         let copies = tables.iter().map(|(_, of)| usize::from(of.partition_layout.copies)).max();
         let copies = copies.ok_or("the cluster has no partitioned tables")?;
         match self.nodes().iter().filter(|node| !node.is_this && node.state == "up").count() {

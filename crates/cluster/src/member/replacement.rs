@@ -42,7 +42,8 @@ pub(super) async fn check_dispensable(
     };
     let dependent =
         groups.iter().zip(quorums).filter(|((_, placed), has_quorum)| !has_quorum || is_only_voter(placed));
-    let tables = Vec::from_iter(dependent.flat_map(|((group, _), _)| catalog.tables_of_group(*group)));
+    let tables =
+        Vec::from_iter(dependent.flat_map(|((group, _), _)| catalog.directory().tables_of_group(*group)));
     if tables.is_empty() {
         return Ok(());
     }

@@ -57,7 +57,7 @@ impl GroupController {
         links.set_own(member.membership().member);
         let copy = GroupCopy { member: member.clone(), links };
         if self.copies.insert(copy.clone()) {
-            self.catalog.add_group(member.clone());
+            self.catalog.write_directory().add_group(member.clone());
             let started = self.open_step(group, move || opening.start()).await;
             if started.is_err() && in_ram {
                 // A replica that failed to start could never report its log position during a recovery, so

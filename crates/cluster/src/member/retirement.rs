@@ -13,7 +13,7 @@ use std::time::Duration;
 use mnemon_control::FormatLevel;
 use mnemon_disc::volume;
 use mnemon_replica::{Placed, RaftReplica};
-use mnemon_store::{Group, Replica};
+use mnemon_store::{Group as _, Replica as _};
 use mnemon_table::TableError;
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +71,7 @@ impl GroupController {
             (replica.is_leader() && replica.is_unused())
                 .then(|| self.is_settled(group, Some(&replica), placed))?
         };
-        self.catalog.tables_of_group(group).is_empty().then_some(if is_complete {
+        self.catalog.directory().tables_of_group(group).is_empty().then_some(if is_complete {
             IDLE_LIMIT
         } else {
             FORMING_LIMIT
@@ -80,7 +80,7 @@ impl GroupController {
 
     async fn retire(&self, main: &RaftReplica, group: u32) -> Result<(), TableError> {
         let as_of = main.position();
-        if self.catalog.group_claims()?.iter().any(|(claimed, _)| *claimed == group) {
+        if self.catalog.directory().group_claims()?.iter().any(|(claimed, _)| *claimed == group) {
             return Ok(());
         }
         // The group gets no table after `as_of`, so it stays empty if it is empty now.

@@ -36,7 +36,7 @@ async fn look(tables: &ClusterTables) -> SentinelView {
     let (peers, members) = (&tables.controller.peers, tables.controller.copies.members());
     let asking = join_all(members.iter().map(|member| ask(peers, NodeId(member.node))));
     let (replies, read) =
-        tokio::join!(asking, timeout(ANSWER_WITHIN, tables.controller.catalog.catch_up_on_tables()));
+        tokio::join!(asking, timeout(ANSWER_WITHIN, tables.controller.catalog.router().catch_up_on_tables()));
     // A read also fails during an election, and the voters may be a minority of the members.
     let is_cut_off = !matches!(read, Ok(Ok(()))) && replies.iter().flatten().count() * 2 <= members.len();
     let nodes = members.iter().zip(replies).filter_map(|(member, reply)| match reply? {

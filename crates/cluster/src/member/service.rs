@@ -388,7 +388,7 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
                 .to_owned(),
         );
     };
-    catalog.try_create(schema).await.map_or_else(failed_change, |_| Reply::Taken)
+    catalog.admin().try_create(schema).await.map_or_else(failed_change, |_| Reply::Taken)
 }
 
 fn failed_change(error: TableError) -> Reply {

@@ -55,7 +55,10 @@ pub(super) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) 
         footprint,
         running_at,
         addresses: others.map(|member| member.address).collect(),
-        only_copies: groups.into_keys().flat_map(|group| catalog.tables_of_group(group)).collect(),
+        only_copies: groups
+            .into_keys()
+            .flat_map(|group| catalog.directory().tables_of_group(group))
+            .collect(),
     })
 }
 

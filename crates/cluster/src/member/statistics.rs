@@ -55,7 +55,7 @@ impl ClusterStatus {
                 let jobs = jobs.borrow();
                 (report.jobs, report.jobs_submitted) = (jobs.unfinished().count() as u64, jobs.submitted());
                 report.has_quorum = leader.is_some();
-            } else if self.catalog.tables_of_group(copy.links.group()).is_empty() {
+            } else if self.catalog.directory().tables_of_group(copy.links.group()).is_empty() {
                 continue;
             }
             report.replicas += 1;

@@ -113,7 +113,8 @@ impl ClusterStatus {
         let placed = main.map(|main| main.groups().borrow().clone()).unwrap_or_default();
         let mut probes = JoinSet::new();
         for (group, placed) in placed {
-            let (controller, tables) = (self.controller.clone(), self.catalog.tables_of_group(group));
+            let (controller, tables) =
+                (self.controller.clone(), self.catalog.directory().tables_of_group(group));
             if !tables.is_empty() {
                 probes.spawn(async move { (tables, controller.current_replicas(group, &placed).await) });
             }
@@ -147,15 +148,15 @@ impl ClusterStatus {
                 placed.nodes.iter().partition(|node| placed.storage.may_vote(**node));
             let [nodes, learners, sources] =
                 [voting, learners, Vec::from_iter(placed.sources)].map(|nodes| self.copies.names_of(&nodes));
-            let tables = self.catalog.tables_of_group(group);
+            let tables = self.catalog.directory().tables_of_group(group);
             (Consistency::Strong, api::Group { tables, nodes, learners, sources, ..api::Group::default() })
         });
         let is_up =
             |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.is_working(node));
         // Each eventual partition is a group; those on the same nodes and in the same state are shown together.
         let mut eventual = BTreeMap::<(Vec<String>, Vec<String>), Vec<String>>::new();
-        for group in self.catalog.eventual_partitions() {
-            let Some(partition) = self.catalog.eventual_partition(group) else { continue };
+        for group in self.catalog.directory().eventual_partitions() {
+            let Some(partition) = self.catalog.directory().eventual_partition(group) else { continue };
             let ids: BTreeMap<&String, u64> = partition.replicas.iter().map(|of| (&of.node, of.id)).collect();
             let nodes = || ids.keys().copied();
             let catching_up = nodes().filter(|node| !is_loaded(ids[node]) && is_up(node)).cloned().collect();
@@ -170,7 +171,8 @@ impl ClusterStatus {
             let needed =
                 if consistency == Consistency::Strong { required_nodes(nodes.len(), up.len()) } else { 1 };
             let moving = tables.iter().filter_map(moving).collect();
-            let partitions = tables.iter().filter(|name| self.catalog.is_partition(name)).cloned().collect();
+            let partitions =
+                tables.iter().filter(|name| self.catalog.directory().is_partition(name)).cloned().collect();
             api::Group { moving, partitions, up, needed, ..group }
         };
         let eventual = eventual.into_iter().map(|((nodes, catching_up), tables)| {

@@ -38,13 +38,18 @@ impl GroupController {
                 .is_some_and(|placed| placed.is_in_ram() && placed.nodes == [self.peers.own().0])
         };
         // Counted first, because they may become current at any time.
-        let staged =
-            self.catalog.groups_of_staged_partitions().into_iter().filter(is_only_in_own_ram).count();
-        let mut all = self.catalog.everything_partitioned();
+        let staged = self
+            .catalog
+            .directory()
+            .groups_of_staged_partitions()
+            .into_iter()
+            .filter(is_only_in_own_ram)
+            .count();
+        let mut all = self.catalog.directory().everything_partitioned();
         all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
         let is_here = |name: &&String| {
-            let nodes = self.catalog.group_of(name).and_then(|group| self.nodes_of(group));
-            self.catalog.placed_here(name).is_some()
+            let nodes = self.catalog.directory().group_of(name).and_then(|group| self.nodes_of(group));
+            self.catalog.directory().placed_here(name).is_some()
                 || nodes.is_some_and(|nodes| nodes.contains(&self.peers.own().0))
         };
         let here = all.iter().flat_map(|(_, of)| of.names()).filter(is_here).count();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use mnemon_replica::RaftReplica;
-use mnemon_table::Placer as _;
+use mnemon_table::ClusterView as _;
 
 use super::groups::GroupController;
 use super::joining::{Entering, enter};
@@ -133,7 +133,7 @@ async fn check_reachability(cluster: ClusterStatus) {
 async fn clean_up(controller: GroupController) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        controller.catalog.clean_up().await;
+        controller.catalog.admin().clean_up().await;
     }
 }
 
@@ -146,7 +146,7 @@ async fn run_jobs(status: ClusterStatus, main: Arc<RaftReplica>) {
     let cluster = ClusterTables { controller: status.controller.clone() };
     let run = |job, attempt| match leaving_node(&job) {
         Some(node) => status.clone().run_leave_job(main.clone(), (job, node), attempt).boxed(),
-        None => status.catalog.clone().run_job(job, attempt),
+        None => status.catalog.admin().clone().run_job(job, attempt),
     };
     mnemon_control::run_assigned(&*main, || cluster.own_name(), run).await;
 }

@@ -21,37 +21,39 @@ pub(super) async fn request(
     match (verb, args) {
         ("add_table_copy", [to, kind]) => {
             let (name, change) = (name()?, CopyChange::AddAs(node(to)?, storage(kind)?));
-            catalog.change_copies(&name, change).await?;
+            catalog.admin().change_copies(&name, change).await?;
         }
         ("del_table_copy", [from]) => {
             let (name, change) = (name()?, CopyChange::Drop(node(from)?));
-            catalog.change_copies(&name, change).await?;
+            catalog.admin().change_copies(&name, change).await?;
         }
         ("move_table_copy", [from, to]) => {
             let (name, change) = (name()?, CopyChange::Move { from: node(from)?, to: node(to)? });
-            catalog.change_copies(&name, change).await?;
+            catalog.admin().change_copies(&name, change).await?;
         }
         ("change_table_copy_type", [on, kind]) => {
             let (name, on, storage) = (name()?, node(on)?, storage(kind)?);
-            if catalog.is_replicated(&name) || catalog.member_name().is_some_and(|own| own != on) {
-                catalog.change_copies(&name, CopyChange::Store(on, storage)).await?;
+            if catalog.directory().is_replicated(&name)
+                || catalog.router().member_name().is_some_and(|own| own != on)
+            {
+                catalog.admin().change_copies(&name, CopyChange::Store(on, storage)).await?;
             } else {
-                let durability = catalog.table(&name)?.schema().durability();
-                catalog.change_table_storage(&name, storage, durability).await?;
+                let durability = catalog.directory().replica(&name)?.schema().durability();
+                catalog.admin().change_table_storage(&name, storage, durability).await?;
             }
         }
         ("change_table_access_mode", [mode]) => {
             let (name, mode) = (name()?, parse_name(mode, "an access mode")?.parse::<AccessMode>()?);
-            catalog.change_table_access_mode(&name, mode).await?;
+            catalog.admin().change_table_access_mode(&name, mode).await?;
         }
         ("change_table_load_order", [order]) => {
             let (name, order) = (name()?, parse_load_order(order)?);
-            catalog.change_table_load_order(&name, order).await?;
+            catalog.admin().change_table_load_order(&name, order).await?;
         }
         ("change_table_annotation", [old, new]) => {
             let (name, old, new) =
                 (name()?, parse_name(old, "an annotation")?, parse_name(new, "an annotation")?);
-            catalog.change_table_annotation(&name, &old, &new).await?;
+            catalog.admin().change_table_annotation(&name, &old, &new).await?;
         }
         ("transform_table", [attributes, annotation, Term::List(pairs)]) => {
             transformation::run(tables, table, attributes, annotation, pairs).await?;

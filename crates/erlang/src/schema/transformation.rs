@@ -26,7 +26,7 @@ pub(super) async fn run(
     let schema = builder.annotation(parse_name(annotation, "an annotation")?).build()?;
     let records = pairs.iter().map(parse_pair).collect::<Result<HashMap<_, _>, _>>()?;
     let change = move |old: RecordRef<'_>| records.get(old.as_bytes()).cloned().ok_or(TableError::Conflict);
-    tables.catalog.transform_from(source, schema, change).await?;
+    tables.catalog.admin().transform_from(source, schema, change).await?;
     Ok(())
 }
 

@@ -20,7 +20,7 @@ const T: Term = Term::atom("t");
 /// A server with the records `{t, 1, 0}` and `{t, 2, 0}`, whose budget fits one small attempt.
 async fn server() -> Tables {
     let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
-    catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+    catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     let attempts = Arc::new(OpenAttempts::with_budget(100 << 10));
     let tables = Tables {
         catalog,
@@ -103,8 +103,8 @@ async fn a_read_never_sees_part_of_another_commit() {
 async fn an_attempt_does_not_continue_on_a_recreated_table() {
     let tables = server().await;
     open_empty(&tables, 1).await;
-    tables.catalog.drop_table("t").await.unwrap();
-    tables.catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+    tables.catalog.admin().drop_table("t").await.unwrap();
+    tables.catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     assert_eq!(read_next(&tables, 1).await, "not_open");
 }
 

@@ -31,7 +31,7 @@ async fn a_node_with_another_cookie_does_not_get_in() {
 #[tokio::test]
 async fn nodes_without_rights_see_that_the_node_is_there_and_no_more() {
     let Some(server) = Server::start_with(Arc::new(Nothing), |config| config).await else { return };
-    server.catalog.create(Schema::builder("users").build().unwrap()).await.unwrap();
+    server.catalog.admin().create(Schema::builder("users").build().unwrap()).await.unwrap();
     server
         .run(
             "pong = net_adm:ping(Node),

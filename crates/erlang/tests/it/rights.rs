@@ -36,7 +36,8 @@ async fn start() -> Option<(Server, Arc<AtomicBool>)> {
     let server =
         Server::start_with(Arc::new(Limited { has_memory: has_memory.clone() }), |config| config).await?;
     for name in ["users", "log", "own", "secrets"] {
-        let table = server.catalog.create(server.catalog.schema(name).build().expect("a schema")).await;
+        let table =
+            server.catalog.admin().create(server.catalog.schema(name).build().expect("a schema")).await;
         let record = Record::new(&[Term::from(1), Term::from(1)]).expect("a record");
         table.expect("it is new").write(record.as_ref()).await.expect("it fits");
     }

@@ -88,7 +88,8 @@ impl Measured {
     fn forecasts(&mut self, node: &dyn MonitoredNode, clock_ms: u64, machine: &Machine) -> Vec<Reading> {
         let bytes = |(used, total): (u64, u64)| (used as f64, total as f64);
         let held = machine.memory.and(system::resident_bytes().zip(system::memory_limit())).map(bytes);
-        let rows = node.max_memory().map(|limit| bytes((node.catalog().unevictable_bytes(), limit)));
+        let rows =
+            node.max_memory().map(|limit| bytes((node.catalog().maintenance().unevictable_bytes(), limit)));
         let resources = [
             ("disc_filling", "", "the data directory's disk will be full", machine.disc),
             ("memory_filling", "", "the process will reach its memory limit", held),
@@ -171,7 +172,7 @@ impl Totals {
         };
         // This sums over all tables, so skip it unless the alarm is enabled.
         let is_counted = !limits.of("evictions").is_off();
-        let tables = if is_counted { node.catalog().tables_here() } else { Vec::new() };
+        let tables = if is_counted { node.catalog().directory().tables_here() } else { Vec::new() };
         Self {
             clock_ms,
             processors: machine.processors,
@@ -300,7 +301,9 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create --cluster.",
         );
     }
-    readings.extend(node.max_memory().map(|limit| row_memory(node.catalog().unevictable_bytes(), limit)));
+    readings.extend(
+        node.max_memory().map(|limit| row_memory(node.catalog().maintenance().unevictable_bytes(), limit)),
+    );
     readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
     readings.extend(queue(node, load, limits));
     readings.extend(certificates(node.certificates(), node.catalog().now_ms(), limits));

@@ -65,7 +65,7 @@ impl Sample {
         let catalog = node.catalog();
         let mut tables = Vec::new();
         let mut known = HashMap::new();
-        for table in catalog.tables_here() {
+        for table in catalog.directory().tables_here() {
             let (id, info) = (table.id(), table.info());
             if info.expired > 0 || info.evicted > 0 {
                 let before = removed.known.get(&id).copied().unwrap_or_default();

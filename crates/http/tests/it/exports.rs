@@ -21,7 +21,7 @@ fn an_export_that_breaks_off_does_not_look_complete() {
     let catalog = Arc::new(Catalog::local(Box::new(clock.clone())));
     let (site, node) = TestServer::start(HttpConfig::default(), MockNode { catalog, ..MockNode::new() });
     let schema = Schema::builder("t").build().unwrap();
-    let table = site.runtime.block_on(node.catalog.create(schema)).unwrap();
+    let table = site.runtime.block_on(node.catalog.admin().create(schema)).unwrap();
     let value = Term::from("x".repeat(VALUE).as_str());
     for key in 0..ROWS {
         table.dirty_write(Record::new([&Term::from(key), &value]).unwrap().as_ref()).unwrap();
@@ -37,7 +37,7 @@ fn an_export_that_breaks_off_does_not_look_complete() {
         assert!(begin.starts_with(format!("HTTP/{version} 200").as_bytes()), "{version}");
         // Advance past the snapshot's lifetime.
         clock.advance(25 * 3_600_000);
-        node.catalog.close_snapshots();
+        node.catalog.maintenance().close_snapshots();
         let cause = stream.read_to_end(&mut Vec::new()).unwrap_err();
         assert_eq!(cause.kind(), ErrorKind::ConnectionReset, "{version}");
     }

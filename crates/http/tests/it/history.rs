@@ -125,7 +125,7 @@ fn the_largest_tables_are_reported_by_name() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for (name, rows) in [("a:b", 3), ("small", 1)] {
         let schema = Schema::builder(name).attribute("id", AttributeType::Int).build().expect("a schema");
-        let table = runtime.block_on(node.catalog.create(schema)).expect("a new table");
+        let table = runtime.block_on(node.catalog.admin().create(schema)).expect("a new table");
         for id in 0..rows {
             let record = Record::new([&Term::from(id)]).expect("a record");
             runtime.block_on(table.write(record.as_ref())).expect("a write");

@@ -90,7 +90,7 @@ fn mutating_requests_must_be_json() {
 fn bodies_may_come_in_chunks_and_types_may_name_their_charset() {
     let (site, node) = TestServer::start(HttpConfig::default(), MockNode::new());
     let schema = mnemon_table::schema::Schema::builder("t").build().unwrap();
-    site.runtime.block_on(node.catalog.create(schema)).unwrap();
+    site.runtime.block_on(node.catalog.admin().create(schema)).unwrap();
     let import = |chunks: &[&str]| {
         let body: String = chunks.iter().map(|chunk| format!("{:x}\r\n{chunk}\r\n", chunk.len())).collect();
         let head = "POST /api/v1/tables/t/import HTTP/1.1\r\nhost: [::1]\r\nconnection: close\r\n\

@@ -60,7 +60,7 @@ fn the_document_names_every_path_and_answers_are_as_it_says() {
         HttpConfig::default(),
         MockNode { logs: Some(LogBuffer::new()), ..MockNode::new() },
     );
-    site.runtime.block_on(node.catalog.create(Schema::builder("orders").build().unwrap())).unwrap();
+    site.runtime.block_on(node.catalog.admin().create(Schema::builder("orders").build().unwrap())).unwrap();
     let document: Value = serde_json::from_str(&site.get("/api/v1/openapi.json").body).unwrap();
     let paths = document["paths"].as_object().unwrap();
     let named: usize = paths.values().map(|methods| methods.as_object().unwrap().len()).sum();

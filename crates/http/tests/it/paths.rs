@@ -15,7 +15,7 @@ fn users() -> Schema {
 
 fn site() -> (TestServer, std::sync::Arc<MockNode>) {
     let (site, node) = TestServer::start(HttpConfig::default(), MockNode::new());
-    let table = site.runtime.block_on(node.catalog.create(users())).expect("a new table");
+    let table = site.runtime.block_on(node.catalog.admin().create(users())).expect("a new table");
     for id in 0..5 {
         let ada = Term::from("Ada");
         let record = Record::new([&Term::from(id), &ada]).expect("a record");
@@ -48,10 +48,10 @@ fn probes_say_what_is_wrong() {
 fn a_change_of_a_table_is_reported_by_verbose_probes_and_by_the_table() {
     let (site, node) = site();
     // While this bulk load is open, other changes to the table are queued.
-    let held = site.runtime.block_on(node.catalog.bulk_load_in_place("users")).expect("a refill");
+    let held = site.runtime.block_on(node.catalog.admin().bulk_load_in_place("users")).expect("a refill");
     let catalog = node.catalog.clone();
-    let changing = site.runtime.spawn(async move { catalog.add_table_index("users", "id").await });
-    let is_listed = || node.catalog.changes().len() == 1;
+    let changing = site.runtime.spawn(async move { catalog.admin().add_table_index("users", "id").await });
+    let is_listed = || node.catalog.admin().changes().len() == 1;
     site.runtime.block_on(async {
         while !is_listed() {
             tokio::task::yield_now().await;
@@ -113,7 +113,7 @@ fn labels_of_tables_are_bounded() {
     site.runtime.block_on(async {
         for number in 0..TABLE_LABELS_MAX + 10 {
             let schema = Schema::builder(format!("t{number}")).attribute("id", AttributeType::Any);
-            node.catalog.create(schema.build().unwrap()).await.unwrap();
+            node.catalog.admin().create(schema.build().unwrap()).await.unwrap();
         }
     });
     let body = site.get("/metrics").body;
@@ -153,7 +153,7 @@ fn pagination_returns_each_table_once() {
     let (site, node) = site();
     for number in 0..5 {
         let schema = Schema::builder(format!("t{number}")).attribute("id", AttributeType::Any);
-        site.runtime.block_on(node.catalog.create(schema.build().unwrap())).unwrap();
+        site.runtime.block_on(node.catalog.admin().create(schema.build().unwrap())).unwrap();
     }
     let (mut names, mut after) = (Vec::new(), String::new());
     loop {
@@ -175,9 +175,9 @@ fn a_starting_node_does_not_report_an_unknown_table_as_missing() {
         (answer.status, read::<Failure>(&answer).error)
     };
     for path in ["/api/v1/tables/orders", "/api/v1/cluster/tables/orders"] {
-        node.catalog.expect_groups();
+        node.catalog.write_directory().expect_groups();
         assert_eq!(get(path), (503, "LOADING".to_owned()), "{path}");
-        node.catalog.groups_are_here();
+        node.catalog.admin().groups_are_here();
         assert_eq!(get(path), (404, "NOTABLE".to_owned()), "{path}");
     }
 }

@@ -83,7 +83,7 @@ fn site(config: HttpConfig) -> TestServer {
     let (site, node) = TestServer::start(config, MockNode { password: Some("default"), ..MockNode::new() });
     for name in ["orders", "stock"] {
         let schema = Schema::builder(name).build().unwrap();
-        site.runtime.block_on(node.catalog.create(schema)).unwrap();
+        site.runtime.block_on(node.catalog.admin().create(schema)).unwrap();
     }
     site
 }

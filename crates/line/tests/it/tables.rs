@@ -26,7 +26,7 @@ async fn a_bucket_may_be_a_table_that_others_see() {
             "OK\r\nOK\r\nOK\r\nv\r\nOK\r\n\r\nOK\r\n",
         )
         .await;
-    let table = catalog.table("line.b").expect("the bucket's table");
+    let table = catalog.get("line.b").expect("the bucket's table");
     assert!(table.dirty_read(&Term::from("k")).expect("a table").is_some());
     follower.say("SUBSCRIBE b\r\nGET b k", "v\r\nOK\r\n").await;
     client.say("PUT b k w\r\nDELETE b k\r\nDELETE b k\r\nGET b k", "OK\r\nOK\r\nOK\r\n\r\nOK\r\n").await;
@@ -34,7 +34,7 @@ async fn a_bucket_may_be_a_table_that_others_see() {
     client.say("PUT b k kept", "OK\r\n").await;
     kill(&system, system.whereis("line.registry").expect("it runs")).await;
     client.say("GET b k", "kept\r\nOK\r\n").await;
-    catalog.drop_table("line.b").await.expect("it is there");
+    catalog.admin().drop_table("line.b").await.expect("it is there");
     client.say("GET b k", "NOT FOUND\r\n").await;
 }
 
@@ -52,14 +52,14 @@ async fn events_report_created_and_dropped_tables_whoever_drops_them() {
     let mut client = Client::of(&server).await;
     client.say("CREATE b\r\nCREATE b", "OK\r\nOK\r\n").await;
     expect(create.clone()).await;
-    catalog.drop_table("line.b").await.expect("it is there");
+    catalog.admin().drop_table("line.b").await.expect("it is there");
     expect(exit.clone()).await;
     client.say("CREATE b", "OK\r\n").await;
     expect(create).await;
     // The table is dropped while the registrar is suspended, so its replacement must announce the drop.
     let registrar = system.whereis("line.registry").expect("it runs");
     mnemon_otp::sys::suspend(&system, registrar, LIMIT).await.expect("it answers");
-    catalog.drop_table("line.b").await.expect("it is there");
+    catalog.admin().drop_table("line.b").await.expect("it is there");
     kill(&system, registrar).await;
     expect(exit).await;
 }
@@ -70,7 +70,7 @@ async fn a_record_that_others_wrote_never_becomes_a_line_of_its_own() {
     let (_system, server) = server(|config| config.backing = Backing::Table(catalog.clone())).await;
     let (mut client, mut follower) = (Client::of(&server).await, Client::of(&server).await);
     client.say("CREATE b", "OK\r\n").await;
-    let table = catalog.table("line.b").expect("the bucket's table");
+    let table = catalog.get("line.b").expect("the bucket's table");
     let write = |key: &str, value: &str| {
         let record = Record::new([&Term::from(key), &Term::from(value)]).expect("it is small");
         table.dirty_write(record.as_ref()).expect("a table");

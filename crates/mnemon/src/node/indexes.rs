@@ -11,7 +11,7 @@ impl Node {
     /// duplicate index.
     pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("add_index", Some(table), self.0.catalog.add_table_index(table, attribute)).await
+        spans::slow("add_index", Some(table), self.0.catalog.admin().add_table_index(table, attribute)).await
     }
 
     /// Like [`add_index`](Self::add_index), for a [unique index](crate::TableBuilder::unique). It replaces a plain
@@ -24,7 +24,7 @@ impl Node {
         spans::slow(
             "add_index",
             Some(table),
-            self.0.catalog.add_index(table, IndexSpec::new(attribute, true)),
+            self.0.catalog.admin().add_index(table, IndexSpec::new(attribute, true)),
         )
         .await
     }
@@ -35,6 +35,6 @@ impl Node {
     /// [`Error::NoTable`], [`Error::NoIndex`].
     pub async fn drop_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("drop_index", Some(table), self.0.catalog.del_table_index(table, attribute)).await
+        spans::slow("drop_index", Some(table), self.0.catalog.admin().del_table_index(table, attribute)).await
     }
 }

@@ -103,7 +103,7 @@ impl Node {
         E: From<Error>,
     {
         let done = self.transaction(body).await?;
-        spans::slow("sync_transaction", None, self.0.catalog.wait_for_all_copies()).await;
+        spans::slow("sync_transaction", None, self.0.catalog.groups().wait_for_all_copies()).await;
         Ok(done)
     }
 }

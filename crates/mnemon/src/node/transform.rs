@@ -98,7 +98,7 @@ impl Node {
         New: Serialize + DeserializeOwned,
         F: Fn(Old) -> New + Send + 'static,
     {
-        let table = self.catalog().open_anywhere(name).await?;
+        let table = self.catalog().open(name).await?;
         let shape = table.shape();
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
@@ -116,7 +116,7 @@ impl Node {
         }
         let schema = collated::<New>(self.catalog(), reshaped::<New>(&old)?, &fields).await?;
         rewrite(self.catalog(), old, schema, move |old| Ok(change(old))).await?;
-        Table::of(self.catalog(), self.catalog().table_anywhere(name)?, fields)
+        Table::of(self.catalog(), self.catalog().get(name)?, fields)
     }
 }
 
@@ -150,7 +150,7 @@ where
         })?;
         Ok(target.write(&new)?)
     };
-    catalog.transform_from(old, schema, change).await.map(drop)
+    catalog.admin().transform_from(old, schema, change).await.map(drop)
 }
 
 /// Returns `old` with its attributes replaced by the fields of `T`.

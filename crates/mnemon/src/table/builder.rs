@@ -352,7 +352,7 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
 
     /// Serde does not say which of a field's names is an alias. An existing table, the derive or a serialized sample does.
     fn attributes_with_aliases(&self) -> Result<Vec<Attribute>, Error> {
-        if let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens) {
+        if let Some(table) = self.catalog.get(&self.name).ok().filter(|_| self.opens) {
             let present = table.schema();
             let is_same = fits::<T>(&present).is_ok() && unknown_attributes::<T>(&present).is_empty();
             return Ok(if is_same { present.attributes().to_vec() } else { attributes_of::<T>(&present) });
@@ -394,9 +394,9 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
             let name = schema.name().to_owned();
             let mut wait = TableWait::new(&name);
             loop {
-                let opens = opens && !catalog.is_partition(&name);
+                let opens = opens && !catalog.directory().is_partition(&name);
                 // Wait for an arriving replica, because the program may use `dirty_` reads next.
-                if opens && catalog.table_unless_arriving(&name).is_ok() {
+                if opens && catalog.directory().check_arrived(&name).is_ok() && catalog.get(&name).is_ok() {
                     match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options, &fields))
                         .await
                     {
@@ -409,7 +409,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                         // Another caller, here or on another node, has created the table or is still creating it.
                         Err(Error::TableExists(_) | Error::Transforming(_))
                             if opens && !schema.has_reserved_name() => {}
-                        Err(Error::Loading { .. }) if opens && catalog.table_anywhere(&name).is_ok() => {}
+                        Err(Error::Loading { .. }) if opens && catalog.get(&name).is_ok() => {}
                         created => return Table::created(&catalog, created?, fields),
                     }
                 }

@@ -184,16 +184,16 @@ pub(super) async fn apply(
             storage: Some(source(Setting::Storage).storage()),
             ..LayoutChange::default()
         };
-        catalog.change_layout(name, change).await?;
+        catalog.admin().change_layout(name, change).await?;
     } else if differs(Setting::Storage) {
-        catalog.change_table_storage(name, definition.storage(), definition.durability()).await?;
+        catalog.admin().change_table_storage(name, definition.storage(), definition.durability()).await?;
     }
     if differs(Setting::MaxEntries) || differs(Setting::MaxBytes) {
         let bounds = (source(Setting::MaxEntries).max_entries(), source(Setting::MaxBytes).max_bytes());
-        catalog.change_table_bounds(name, bounds.0, bounds.1).await?;
+        catalog.admin().change_table_bounds(name, bounds.0, bounds.1).await?;
     }
     if differs(Setting::Access) {
-        catalog.change_table_access_mode(name, definition.access()).await?;
+        catalog.admin().change_table_access_mode(name, definition.access()).await?;
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ pub(super) async fn apply(
 ) -> Result<Schema, Error> {
     let table = definition.name();
     loop {
-        let schema = Schema::clone(&catalog.open_anywhere(table).await?.schema());
+        let schema = Schema::clone(&catalog.open(table).await?.schema());
         let Some((next, later)) = pending(&schema, listed)?.split_first() else { return Ok(schema) };
         // The last one also builds the unique indexes, so that a renamed field is never without its constraint.
         (next.convert)(catalog.clone(), schema, later.is_empty().then_some(definition)).await?;

@@ -52,7 +52,7 @@ where
         // The existing attributes may have fields that `T` does not know, so they are copied unchanged.
         Ok(Record::new(record.iter().chain(extended.as_ref().iter().skip(arity)))?)
     };
-    let refusal = match catalog.transform_from(old.clone(), schema.clone(), append).await {
+    let refusal = match catalog.admin().transform_from(old.clone(), schema.clone(), append).await {
         Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
         done => return done.map(drop),
     };
@@ -60,7 +60,7 @@ where
         defaults?.into_iter().map(|default| default.map(Column::Constant)).collect();
     let defaults = defaults.ok_or(refusal)?;
     let reshape = Reshape((0..=u16::MAX).take(old.arity()).map(Column::Old).chain(defaults).collect());
-    catalog.reshape_table(old.clone(), schema, reshape).await.map(drop)
+    catalog.admin().reshape_table(old.clone(), schema, reshape).await.map(drop)
 }
 
 fn layouts<T: DeserializeOwned>(old: &Schema, new: &Schema) -> Result<(Layout, Layout), Error> {
@@ -93,7 +93,7 @@ where
     T: Serialize + DeserializeOwned,
 {
     let (name, (source, target)) = (old.name(), layouts::<T>(old, schema)?);
-    let stored = catalog.table_anywhere(name)?.select(&Query::all().limit(1)).await?.pop();
+    let stored = catalog.get(name)?.select(&Query::all().limit(1)).await?.pop();
     let evaluate = || {
         let value: T = match &stored {
             Some(stored) if stored.record().arity() != old.arity() => {

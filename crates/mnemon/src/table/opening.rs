@@ -43,7 +43,7 @@ where
     T: Serialize + DeserializeOwned + 'static,
 {
     let name = definition.name();
-    let table = catalog.open_anywhere(name).await?;
+    let table = catalog.open(name).await?;
     if table.is_database() {
         return Err(Error::TableExists(name.to_owned()));
     }
@@ -76,12 +76,12 @@ where
     }
     add_indexes(catalog, definition, &schema).await?;
     if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
-        catalog.change_table_ttl(name, Some(ttl)).await?;
+        catalog.admin().change_table_ttl(name, Some(ttl)).await?;
     }
     if options.on_difference == OnDifference::Apply {
         differences::apply(catalog, (definition, &schema), &std::mem::take(&mut differences)).await?;
     }
-    let table = catalog.table_anywhere(name)?;
+    let table = catalog.get(name)?;
     table.refresh_info().await;
     let opened = Table::of(catalog, table, fields.clone())?;
     if opened.schema().migrations() != schema.migrations() {
@@ -141,13 +141,13 @@ async fn remove_undeclared(
     mut table: Schema,
 ) -> Result<Schema, Error> {
     for index in undeclared_unique_indexes(definition, &table) {
-        match catalog.del_table_index(table.name(), &index.name).await {
+        match catalog.admin().del_table_index(table.name(), &index.name).await {
             Ok(()) | Err(Error::NoIndex { .. }) => table = table.alter().unindex(&index.name).build()?,
             Err(error) => return Err(error),
         }
     }
     if definition.ttl_ms().is_none() && table.ttl_ms().is_some() {
-        catalog.change_table_ttl(table.name(), None).await?;
+        catalog.admin().change_table_ttl(table.name(), None).await?;
     }
     Ok(table)
 }
@@ -162,9 +162,9 @@ async fn add_indexes(catalog: &Arc<Catalog>, definition: &Schema, table: &Schema
     for index in definition.index_specs().into_iter().filter(|index| !table.has_index(index)) {
         let collations = Vec::from_iter(index.attributes().filter_map(stale));
         if !collations.is_empty() {
-            catalog.change_collations(table.name(), &collations).await?;
+            catalog.admin().change_collations(table.name(), &collations).await?;
         }
-        match catalog.add_index(table.name(), index).await {
+        match catalog.admin().add_index(table.name(), index).await {
             Ok(()) | Err(Error::IndexExists { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -181,7 +181,7 @@ pub(crate) async fn collated<T: DeserializeOwned>(
     let collated = Layout::new::<T>(&schema, fields.clone())?.collate(&schema);
     // Asking also raises the level of a new cluster, which irregular fields may need for their first write.
     let needs_level = collated.is_collated() || fields.iter().any(|field| field.is_irregular);
-    let is_allowed = !needs_level || catalog.allows_collations(&schema).await?;
+    let is_allowed = !needs_level || catalog.admin().allows_collations(&schema).await?;
     Ok(if is_allowed { collated } else { schema })
 }
 
@@ -202,9 +202,9 @@ pub(super) fn with_collations_of(definition: &Schema, schema: &Schema, first: us
 /// Same as [`Catalog::create`].
 pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
-    match spans::slow("create", Some(&name), catalog.create_anywhere(schema)).await? {
+    match spans::slow("create", Some(&name), catalog.admin().create_anywhere(schema)).await? {
         Some(table) => Ok(table),
-        None => catalog.open_anywhere(&name).await,
+        None => catalog.open(&name).await,
     }
 }
 

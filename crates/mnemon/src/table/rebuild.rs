@@ -26,13 +26,13 @@ impl<T> Table<T> {
     #[doc(alias = "reindex")]
     pub async fn rebuild(&self) -> Result<(), Error> {
         let (catalog, name) = (self.catalog()?, self.name());
-        let schema = catalog.open_anywhere(&name).await?.schema().clone();
+        let schema = catalog.open(&name).await?.schema().clone();
         let stale =
             stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, |_, _| true);
         if stale.is_empty() {
             return Ok(());
         }
-        spans::slow("rebuild", Some(&name), catalog.change_collations(&name, &stale)).await
+        spans::slow("rebuild", Some(&name), catalog.admin().change_collations(&name, &stale)).await
     }
 
     /// Reports the attributes whose searches scan until the table is rebuilt.

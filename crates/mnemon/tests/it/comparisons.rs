@@ -20,7 +20,7 @@ use self::row::{COLUMNS, Column, Row, row};
 
 /// Creates a table as a version without collations does.
 pub(crate) async fn create_as_released<T: Serialize + DeserializeOwned>(node: &Node, table: TableBuilder<T>) {
-    node.catalog().create_anywhere(table.schema().unwrap()).await.unwrap();
+    node.catalog().admin().create_anywhere(table.schema().unwrap()).await.unwrap();
 }
 
 fn indexed(node: &Node) -> TableBuilder<Row> {

@@ -48,7 +48,7 @@ async fn swap_attributes(node: &Node, source: &Schema) {
     let swapped = [0, 2, 1].into_iter().fold(Schema::builder("payments"), attribute);
     let swapped = swapped.storage(source.storage()).placement(source.placement().clone()).build().unwrap();
     let reshape = Reshape::by_name(source, &swapped);
-    node.catalog().reshape_table(source.clone(), swapped, reshape).await.unwrap();
+    node.catalog().admin().reshape_table(source.clone(), swapped, reshape).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

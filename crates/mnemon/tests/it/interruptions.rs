@@ -35,20 +35,20 @@ async fn an_interrupted_schema_change_of_a_ram_table_survives_a_restart() {
     cluster[0].create_table::<Pair>("t").ram().copies(Placement::All).await.unwrap();
     {
         let catalog = cluster[0].catalog();
-        let mut change = catalog.change_table_ttl("t", Some(60_000));
+        let mut change = catalog.admin().change_table_ttl("t", Some(60_000));
         // Abandon the change as soon as the RAM group has applied it.
         poll_fn(|context| {
-            if catalog.table("t").unwrap().schema().ttl_ms().is_some() {
+            if catalog.directory().replica("t").unwrap().schema().ttl_ms().is_some() {
                 return Poll::Ready(());
             }
             change.as_mut().poll(context).map(Result::unwrap)
         })
         .await;
         drop(change);
-        catalog.clean_up().await;
+        catalog.admin().clean_up().await;
     }
     cluster.restart_all().await.unwrap();
-    let table = eventually(async || cluster[0].catalog().table("t").ok()).await;
+    let table = eventually(async || cluster[0].catalog().directory().replica("t").ok()).await;
     assert_eq!(table.schema().ttl_ms(), Some(60_000));
     cluster.shutdown().await;
 }
@@ -60,9 +60,9 @@ async fn a_table_opens_while_its_local_replica_is_missing() {
     define().await.unwrap().write(&(1, 2)).await.unwrap();
     let catalog = cluster[1].catalog();
     // The replica stays hidden until the node next reconciles its group.
-    let hide = |is_hidden| catalog.leave_group(catalog.group_of("t").unwrap(), is_hidden);
+    let hide = |is_hidden| catalog.leave_group(catalog.directory().group_of("t").unwrap(), is_hidden);
     hide(true);
-    assert_eq!(catalog.open_anywhere("t").await.unwrap().count_rows().await, Ok(1));
+    assert_eq!(catalog.open("t").await.unwrap().count_rows().await, Ok(1));
 
     hide(true);
     let (read, waited, ()) = tokio::join!(

@@ -89,8 +89,7 @@ async fn indexes_are_rebuilt_on_every_placement_and_serve_nodes_without_the_type
             table.write(&(number, number.into())).await.unwrap();
         }
         table.rebuild().await.unwrap();
-        let untyped =
-            cluster[usize::from(placement == "eventual")].catalog().open_anywhere(placement).await.unwrap();
+        let untyped = cluster[usize::from(placement == "eventual")].catalog().open(placement).await.unwrap();
         let query = mnemon::query::Query::from_json(br#"{"val": {"<": 10.5}}"#, &untyped.schema()).unwrap();
         let found = untyped.select(&query).await.unwrap();
         assert_eq!(

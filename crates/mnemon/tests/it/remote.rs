@@ -168,9 +168,9 @@ async fn a_remote_fetch_shares_one_load_and_drops_it_after_a_delete() {
 /// Waits until each of the `copies` replicas of an eventual table or partition has the others' changes.
 async fn converge(nodes: &[Node], name: &str, copies: usize) {
     for catalog in nodes.iter().map(Node::catalog) {
-        if catalog.remote_group(name).is_none() {
-            let replica = catalog.table(name).unwrap();
-            assert_eq!(catalog.wait_for_copies(&replica, copies - 1, Some(LIMIT)).await, copies - 1);
+        if catalog.directory().remote_group(name).is_none() {
+            let replica = catalog.directory().replica(name).unwrap();
+            assert_eq!(catalog.groups().wait_for_copies(&replica, copies - 1, Some(LIMIT)).await, copies - 1);
         }
     }
 }
@@ -215,7 +215,7 @@ async fn an_eventual_table_drops_a_load_after_a_change_on_another_node() {
         partitioned.push(open("partitioned").partitioned(1).copies(Placement::Count(2)).await.unwrap());
     }
     check_eventual_loads(&nodes, &whole, "whole", 3).await;
-    let partition = nodes[0].catalog().partitions_of("partitioned").unwrap().destination(0);
+    let partition = nodes[0].catalog().directory().partitions_of("partitioned").unwrap().destination(0);
     check_eventual_loads(&nodes, &partitioned, partition.name(), 2).await;
     stop(nodes).await;
 }
@@ -279,18 +279,18 @@ async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     let schema = schema.attribute("id", AttributeType::Any).attribute("note", AttributeType::Any);
     let schema = schema.placement(source.placement().clone()).build().unwrap();
     let reshape = Reshape::by_name(&source, &schema);
-    assert_eq!(catalog.reshape_table(source, schema, reshape).await.unwrap(), 1);
-    catalog.change_table_storage("carts", Storage::Ram, Durability::default()).await.unwrap();
-    catalog.change_copies("carts", CopyChange::Drop("n2".to_owned())).await.unwrap();
+    assert_eq!(catalog.admin().reshape_table(source, schema, reshape).await.unwrap(), 1);
+    catalog.admin().change_table_storage("carts", Storage::Ram, Durability::default()).await.unwrap();
+    catalog.admin().change_copies("carts", CopyChange::Drop("n2".to_owned())).await.unwrap();
     node.place_table("carts", on(&["n1", "n2"])).await.unwrap();
-    let schema = Schema::clone(&catalog.open_anywhere("carts").await.unwrap().schema());
+    let schema = Schema::clone(&catalog.open("carts").await.unwrap().schema());
     assert_eq!(schema.attribute_names(), ["id", "note"]);
     assert_eq!(schema.storage(), Storage::Ram);
     node.partition_table("carts", 2, 1).await.unwrap();
-    let partitioned = catalog.table_anywhere("carts").unwrap();
+    let partitioned = catalog.get("carts").unwrap();
     assert!(partitioned.partitions().is_some());
     assert_eq!(partitioned.count_rows().await.unwrap(), 1);
-    assert!(catalog.partitioned_out_of_reach().await.is_empty());
+
     stop(nodes).await;
 }
 

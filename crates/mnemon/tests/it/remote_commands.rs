@@ -74,7 +74,7 @@ async fn commands_work_from_a_node_without_a_replica() {
     ];
     Client::connect(&nodes[0], 0).await.check(&placements).await;
     let (near, far) = (&nodes[0], &nodes[2]);
-    assert!(far.catalog().remote_group("db1").is_some());
+    assert!(far.catalog().directory().remote_group("db1").is_some());
     a_restricted_users_script_reaches_only_its_own_databases(near, far).await;
     multi_runs_session_commands_and_checks_watches(near, far).await;
     for newcomer in 0..nodes.len() {
@@ -125,7 +125,7 @@ async fn multi_runs_session_commands_and_checks_watches(near: &Node, far: &Node)
 
 async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Node], newcomer: usize) {
     let key = format!("jobs{newcomer}");
-    let replicas = [&nodes[0], &nodes[1]].map(|node| node.catalog().table("db1").unwrap());
+    let replicas = [&nodes[0], &nodes[1]].map(|node| node.catalog().directory().replica("db1").unwrap());
     let mut clients = Vec::new();
     // The clients that are furthest from the queue arrive first, so they would lose a race for the elements.
     for node in nodes.iter().rev() {
@@ -180,8 +180,9 @@ async fn a_pipelined_read_sees_the_blocking_pop_before_it(node: &Node) {
 async fn a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_database(node: &Node) {
     let keys: Vec<String> = (0..13).map(|number| format!("m{number}")).collect();
     let of = node.catalog().partitioned(3).unwrap();
-    let is_local =
-        |key: &String| node.catalog().partition_here(&of.names()[of.of_key(key.as_bytes())]).is_some();
+    let is_local = |key: &String| {
+        node.catalog().directory().partition_here(&of.names()[of.of_key(key.as_bytes())]).is_some()
+    };
     assert!(keys.iter().any(is_local) && !keys.iter().all(is_local));
     // Squares repeat the keys at varying distances, including twice in a row.
     let command = |step: usize| {
@@ -232,7 +233,7 @@ async fn keyspace_events_follow_a_move_or_report_a_gap(near: &Node, far: &Node) 
         // The last write starts after the old replica has been removed.
         let mut has_moved = false;
         while !has_moved {
-            has_moved = near.catalog().remote_group("db4").is_some();
+            has_moved = near.catalog().directory().remote_group("db4").is_some();
             let reply = writer.ask("SET during v").await;
             assert!(reply == "OK" || reply.starts_with("TRYAGAIN"), "{reply}");
             written += usize::from(reply == "OK");
@@ -259,8 +260,8 @@ async fn a_database_stores_keys_in_partitions_past_240() {
         assert_eq!(client.ask(&format!("SET {key} {partition}")).await, "OK");
         assert_eq!(client.ask(&format!("GET {key}")).await, partition.to_string());
         let name = &of.names()[partition];
-        assert_eq!(catalog.partition_here(name).unwrap().size(), 1, "{name}");
-        assert!(catalog.is_partition(name), "{name}");
+        assert_eq!(catalog.directory().partition_here(name).unwrap().size(), 1, "{name}");
+        assert!(catalog.directory().is_partition(name), "{name}");
     }
     client.check(&[("DBSIZE", "5")]).await;
     stop(nodes).await;

@@ -41,7 +41,8 @@ async fn counter(node: &Node) -> i64 {
 
 async fn voters_become(node: &Node, expected: &[&str]) {
     eventually(async || {
-        let mut voters = node.catalog().holders(&*node.catalog().table("t").ok()?)?.voters;
+        let mut voters =
+            node.catalog().groups().holders(&*node.catalog().directory().replica("t").ok()?)?.voters;
         voters.sort();
         (voters == expected).then_some(())
     })
@@ -56,7 +57,10 @@ async fn only_disk_replicas_vote_and_writes_survive_a_restart_of_all_nodes() {
     cluster.restart_all().await.unwrap();
     for node in 0..3 {
         assert_eq!(counter(&cluster[node]).await, 1);
-        assert_eq!(cluster[node].catalog().table("t").unwrap().info().disc_bytes.is_some(), node == 2);
+        assert_eq!(
+            cluster[node].catalog().directory().replica("t").unwrap().info().disc_bytes.is_some(),
+            node == 2
+        );
     }
     cluster.shutdown().await;
 }
@@ -66,18 +70,25 @@ async fn a_ram_replica_takes_over_only_after_the_disk_replica_is_forgotten() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let table = create(&cluster[0], "n0:ram,n1:ram,n2:disc").await;
     increment(&table).await;
-    assert!(cluster[0].catalog().risk_of_mixed("t").unwrap().contains("while n2 is down"));
+    assert!(cluster[0].catalog().directory().risk_of_mixed("t").unwrap().contains("while n2 is down"));
     assert!(matches!(cluster[2].leave().await, Err(MembershipError::Refused(_))));
     cluster.stop(2).await;
     assert!(matches!(table.read("k").await, Err(Error::NoQuorum(_))));
 
     cluster[0].forget("n2").await.unwrap();
     assert_eq!(counter(&cluster[0]).await, 1);
-    let saved =
-        async || cluster[0].catalog().replicas_of_table("t").ok()?.iter().position(|(_, of)| of.is_on_disc());
+    let saved = async || {
+        cluster[0]
+            .catalog()
+            .directory()
+            .replicas_of_table("t")
+            .ok()?
+            .iter()
+            .position(|(_, of)| of.is_on_disc())
+    };
     let survivor = eventually(saved).await;
-    let schema = eventually(async || cluster[0].catalog().table_anywhere("t").ok()).await.schema();
-    let placement = cluster[0].catalog().current_placement(&schema).to_string();
+    let schema = eventually(async || cluster[0].catalog().get("t").ok()).await.schema();
+    let placement = cluster[0].catalog().directory().current_placement(&schema).to_string();
     assert_eq!(placement, ["n0:disc,n1:ram", "n0:ram,n1:disc"][survivor]);
     for node in 0..2 {
         voters_become(&cluster[node], &[cluster[survivor].name()]).await;
@@ -106,7 +117,7 @@ async fn the_storage_of_a_replica_changes_while_the_table_is_written() {
             (CopyChange::AddAs("n2".into(), Storage::DiscOnly), &["n1", "n2"]),
             (CopyChange::Store("n1".into(), Storage::Ram), &["n2"]),
         ] {
-            cluster[1].catalog().change_copies("t", change).await.unwrap();
+            cluster[1].catalog().admin().change_copies("t", change).await.unwrap();
             voters_become(&cluster[1], expected).await;
         }
         is_done.set(true);
@@ -121,11 +132,11 @@ async fn a_local_disk_only_table_is_partitioned_and_restarts_without_repeating_i
     let mut cluster = TestCluster::start(3).await.unwrap();
     let table: Counters = cluster[0].create_table("t").disc_only(Durability::Commit).await.unwrap();
     increment(&table).await;
-    cluster[0].catalog().partition_table("t", 3, 2, None).await.unwrap();
+    cluster[0].catalog().admin().partition_table("t", 3, 2, None).await.unwrap();
     increment(&table).await;
     cluster.restart_all().await.unwrap();
     assert_eq!(counter(&cluster[1]).await, 2);
-    assert_eq!(cluster[1].catalog().table_anywhere("t").unwrap().schema().storage(), Storage::DiscOnly);
+    assert_eq!(cluster[1].catalog().get("t").unwrap().schema().storage(), Storage::DiscOnly);
     cluster.shutdown().await;
 }
 
@@ -145,7 +156,7 @@ async fn a_table_with_an_overlong_key_gets_no_disk_only_replica() {
     let mixed = define("mixed").copies("n0:ram,n1:disc_only".parse().unwrap());
     for texts in [mixed, define("partitioned").copies(Placement::Count(2)).partitioned(2)] {
         let texts = texts.await.unwrap();
-        let add_index = async || cluster[0].catalog().add_table_index(&texts.name(), "val").await;
+        let add_index = async || cluster[0].catalog().admin().add_table_index(&texts.name(), "val").await;
         texts.write(&(1, record.0.clone())).await.unwrap();
         assert!(matches!(add_index().await, Err(Error::BadRecord { .. })));
         texts.write(&(1, "short".into())).await.unwrap();
@@ -165,7 +176,7 @@ async fn a_traversal_that_changes_nodes_returns_each_key_once() {
             table.write(&(key, 0)).await.unwrap();
         }
         for node in (0..3).cycle().take(40) {
-            let handle = cluster[node].catalog().table_anywhere(&table.name()).unwrap();
+            let handle = cluster[node].catalog().get(&table.name()).unwrap();
             let page = handle.records_after(keys.last(), 7).await.unwrap();
             keys.extend(page.iter().map(|object| object.record().key().unwrap().to_term().unwrap()));
         }

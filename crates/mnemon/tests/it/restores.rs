@@ -9,7 +9,7 @@ use crate::remote_commands::Client;
 
 async fn back_up(node: &Node, table: &str) -> Vec<u8> {
     let catalog = node.catalog();
-    let moment = catalog.moment_of(Some(&[table.to_owned()]), 60_000).await;
+    let moment = catalog.admin().moment_of(Some(&[table.to_owned()]), 60_000).await;
     tokio::task::block_in_place(|| {
         let source = Source { catalog, moment: &moment, node: "n1", id: [7; 16] };
         write_backup(&source, None, "b", Vec::new(), &Progress::default()).unwrap().0
@@ -113,7 +113,7 @@ async fn read_only_eventual_tables_are_restored() {
         table.write(&(1, 0)).await.unwrap();
         let file = back_up(node, &table.name()).await;
         table.write(&(2, 0)).await.unwrap();
-        node.catalog().change_table_access_mode(&table.name(), AccessMode::ReadOnly).await.unwrap();
+        node.catalog().admin().change_table_access_mode(&table.name(), AccessMode::ReadOnly).await.unwrap();
         restore_from(node, &file, &plan, false).await;
         assert_eq!([table.read(&1).await, table.read(&2).await], [Ok(Some((1, 0))), Ok(None)]);
     }
@@ -126,9 +126,9 @@ async fn a_cut_keeps_the_rows_of_an_idle_table_that_moves_before_it_is_read() {
     let catalog = nodes[0].catalog();
     let table = nodes[0].create_table::<(u8, u8)>("moved").copies(Placement::All).await.unwrap();
     table.write(&(1, 0)).await.unwrap();
-    let mut cut = catalog.cut("n1", Some(&[table.name()])).await.unwrap();
-    catalog.place_table("moved", on(&["n1"])).await.unwrap();
-    catalog.close_snapshots();
+    let mut cut = catalog.admin().cut("n1", Some(&[table.name()])).await.unwrap();
+    catalog.admin().place_table("moved", on(&["n1"])).await.unwrap();
+    catalog.maintenance().close_snapshots();
     assert_eq!(cut.tables.remove(0).rows().next_page().await.unwrap().unwrap().len(), 1);
     stop(nodes).await;
 }

@@ -73,7 +73,7 @@ async fn expiry_and_eviction_are_distinguished() {
     let mut changes = sessions.subscribe().unwrap();
     sessions.write(&(1, 1)).await.unwrap();
     time.advance(10);
-    node.catalog().maintain();
+    node.catalog().maintenance().maintain();
     let events = drained(&mut changes).await;
     assert!(matches!(
         events[..],

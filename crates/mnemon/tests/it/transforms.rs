@@ -77,7 +77,7 @@ async fn a_transformation_that_waited_while_another_node_ran_it_is_not_repeated(
         Cents { id: old.id, cents: old.euros * 100 }
     });
     let (first, queued) = tokio::join!(first, async {
-        while nodes[1].catalog().changes().is_empty() {
+        while nodes[1].catalog().admin().changes().is_empty() {
             tokio::task::yield_now().await;
         }
         tokio::join!(biased; migrate(&nodes[1], "prices"), async { drop(resume) }).0
@@ -185,10 +185,10 @@ async fn a_transformation_is_cancelled_from_another_node() {
         Cents { id: old.id, cents: 0 }
     });
     let (transformed, cancelled) = tokio::join!(transform, async {
-        while nodes[0].catalog().changes().iter().all(|change| change.phase != "transforming") {
+        while nodes[0].catalog().admin().changes().iter().all(|change| change.phase != "transforming") {
             tokio::task::yield_now().await;
         }
-        nodes[0].catalog().cancel_change("prices").await
+        nodes[0].catalog().admin().cancel_change("prices").await
     });
     drop(resume);
     assert!(matches!((transformed, cancelled), (Err(Error::Cancelled(_)), Ok(true))));

@@ -86,7 +86,7 @@ async fn a_recreated_table_on_disc_is_there_after_a_restart() {
     let node = Node::builder().data(&data).start().await.expect("a node");
     let schema = Schema::builder("t").attribute("k", AttributeType::Int).attribute("v", AttributeType::Any);
     let schema = schema.index("v").storage(Storage::Disc).build().expect("a schema");
-    let table = node.catalog().create(schema).await.expect("a table");
+    let table = node.catalog().admin().create(schema).await.expect("a table");
     for key in 0..300 {
         let record = Record::new(&[Term::from(key), Term::from("v")]).expect("a record");
         table.write(record.as_ref()).await.expect("it takes writes");
@@ -99,7 +99,7 @@ async fn a_recreated_table_on_disc_is_there_after_a_restart() {
     drop(table);
     node.shutdown().await;
     let node = Node::builder().data(&data).start().await.expect("a node");
-    let table = node.catalog().table("t").expect("it is there");
+    let table = node.catalog().get("t").expect("it is there");
     assert_eq!(
         (table.size(), table.index_read("v", &Term::from("v")).await.expect("an index").len()),
         (300, 300)

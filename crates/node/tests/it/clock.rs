@@ -23,7 +23,7 @@ async fn node(machine: &Arc<MachineClock>, data: &Path) -> Node {
 fn run(node: &Node, machine: &MachineClock, for_ms: u64) {
     for _ in 0..for_ms / 100 {
         machine.pass(100);
-        node.catalog().maintain();
+        node.catalog().maintenance().maintain();
     }
 }
 

@@ -23,7 +23,7 @@ type Rows = BTreeMap<String, Vec<String>>;
 
 async fn rows(node: &Node) -> Rows {
     let mut all = Rows::new();
-    for table in node.catalog().user_tables() {
+    for table in node.catalog().directory().user_tables() {
         all.insert(table.name(), records(&table).await);
     }
     all
@@ -50,7 +50,7 @@ async fn fill(data: &Path, closed: bool) -> Rows {
             .storage(Storage::Disc)
             .build()
             .expect("a schema");
-        node.catalog().create(schema).await.expect("a table");
+        node.catalog().admin().create(schema).await.expect("a table");
     }
     write(&node, 0..300).await;
     node.shutdown().await;
@@ -78,7 +78,7 @@ fn text(table: &str, id: i64) -> String {
 
 async fn write(node: &Node, ids: std::ops::Range<i64>) {
     for name in ["orders", "stock"] {
-        let table = node.catalog().table(name).expect("the table");
+        let table = node.catalog().get(name).expect("the table");
         for id in ids.clone() {
             let record = Record::new(&[Term::from(id), Term::from(text(name, id))]).expect("a record");
             table.write(record.as_ref()).await.expect("a write");
@@ -185,7 +185,7 @@ async fn one_is_damaged(node: &Node, file: &str, whole: &Rows, what: &str) {
         matches!(&answer, Err(TableError::Damaged { table, cause })
             if *table == damaged[0].table && cause.contains(file))
     };
-    for table in node.catalog().user_tables() {
+    for table in node.catalog().directory().user_tables() {
         let read = table.read(&Term::from(1)).await.map(drop);
         let found = table.index_read("text", &Term::from(text(&table.name(), 1))).await.map(drop);
         let record = Record::new(&[Term::from(1), Term::from(text(&table.name(), 1))]).expect("a record");
@@ -209,7 +209,7 @@ async fn repair_and_check(broken: &Path, whole: &Rows, what: &str) {
     let node = start(broken).await.unwrap_or_else(|cause| panic!("{what}: after the repair: {cause}"));
     let found = rows(&node).await;
     assert!(is_subset_of(&found, whole), "{what}: after the repair there is what never was");
-    for table in node.catalog().user_tables() {
+    for table in node.catalog().directory().user_tables() {
         for id in 0..400 {
             let by_key = table.read(&Term::from(id)).await.expect("a read").is_some();
             let text = Term::from(text(&table.name(), id));
@@ -288,7 +288,7 @@ async fn a_checkpoint_that_is_gone_damages_its_table_and_no_other() {
     let node = start(&data).await.expect("a node");
     assert_eq!((node.catalog().damaged(), rows(&node).await), (Vec::new(), whole.clone()));
     write(&node, 0..1).await;
-    assert_eq!(node.catalog().table("orders").expect("the table").clear().await.expect("a clear"), 400);
+    assert_eq!(node.catalog().get("orders").expect("the table").clear().await.expect("a clear"), 400);
     write(&node, 0..300).await;
     node.shutdown().await;
     let (file, _) =
@@ -342,7 +342,7 @@ async fn a_damaged_table_can_be_restored_or_dropped() {
             let plan = RestorePlan::only(["orders"], mode);
             node.backups().restore(&list[0].name, plan).await.expect("a restore");
         } else {
-            node.catalog().drop_table("orders").await.expect("a drop");
+            node.catalog().admin().drop_table("orders").await.expect("a drop");
         }
         assert_eq!(node.catalog().damaged(), []);
         let mut expected = whole.clone();

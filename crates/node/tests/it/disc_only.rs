@@ -65,7 +65,7 @@ async fn count(table: &Table) -> usize {
 
 /// The expected contents of all three table kinds: rows from 1,000 on, with those below 2,000 written twice.
 async fn check(node: &Node, name: &str) {
-    let table = node.catalog().table(name).expect("the table");
+    let table = node.catalog().get(name).expect("the table");
     let text = |id: i64| if id < 2_000 { "second" } else { "first" };
     assert_eq!(count(&table).await, 2_000, "{name}");
     assert_eq!(table.size(), 2_000, "{name}");
@@ -96,10 +96,10 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     let node = start(&data).await;
     let kinds = [("set", Kind::Set), ("ordered", Kind::OrderedSet), ("bag", Kind::Bag)];
     for (name, kind) in kinds {
-        node.catalog().create(schema(name, kind)).await.expect("a table");
+        node.catalog().admin().create(schema(name, kind)).await.expect("a table");
     }
     for (name, kind) in kinds {
-        let table = node.catalog().table(name).expect("the table");
+        let table = node.catalog().get(name).expect("the table");
         for id in 0..ROWS {
             table.dirty_write(record(id, "first").as_ref()).expect("a write");
         }
@@ -120,7 +120,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     for (name, _) in kinds {
         check(&node, name).await;
     }
-    let table = node.catalog().table("ordered").expect("the table");
+    let table = node.catalog().get("ordered").expect("the table");
     table.write_with_ttl(record(9_999, "short").as_ref(), 1).await.expect("a write");
     let expired = async {
         while table.size() > 2_000 {
@@ -128,7 +128,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
         }
     };
     tokio::time::timeout(DEADLINE, expired).await.expect("it expires");
-    let set = node.catalog().table("set").expect("the table");
+    let set = node.catalog().get("set").expect("the table");
     let was_there = node
         .catalog()
         .transaction(|tx| {
@@ -147,22 +147,22 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     crash(node, &data).await;
 
     let node = start(&data).await;
-    let ordered = node.catalog().table("ordered").expect("the table");
+    let ordered = node.catalog().get("ordered").expect("the table");
     assert_eq!((count(&ordered).await, ordered.size()), (1_999, 1_999));
     ordered.write(record(1_500, "second").as_ref()).await.expect("a write");
-    let set = node.catalog().table("set").expect("the table");
+    let set = node.catalog().get("set").expect("the table");
     assert!(set.delete(&Term::from(5_000)).await.expect("a delete"));
     for (name, _) in kinds {
         check(&node, name).await;
     }
     assert_eq!(set.clear().await.expect("a clear"), 2_000);
     assert_eq!(count(&set).await, 0);
-    node.catalog().drop_table("bag").await.expect("a drop");
+    node.catalog().admin().drop_table("bag").await.expect("a drop");
     node.shutdown().await;
 
     let node = start(&data).await;
     check(&node, "ordered").await;
-    assert_eq!(node.catalog().table("set").expect("the table").size(), 0);
+    assert_eq!(node.catalog().get("set").expect("the table").size(), 0);
     node.shutdown().await;
     let trees = fs::read_dir(data.join("rows")).expect("the rows").count();
     assert_eq!(trees, 2, "what was dropped or emptied is gone");
@@ -187,7 +187,7 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
     let mut node = start(&data).await;
     for (name, kind) in [("set", Kind::Set), ("ordered", Kind::OrderedSet), ("bag", Kind::Bag)] {
         let schema = schema(name, kind).alter().storage(Storage::Ram).build().expect("a schema");
-        let table = node.catalog().create(schema).await.expect("a table");
+        let table = node.catalog().admin().create(schema).await.expect("a table");
         for id in 0..700 {
             table.dirty_write(record(id, "first").as_ref()).expect("a write");
         }
@@ -196,11 +196,11 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
     let ways = [Storage::DiscOnly, Storage::Disc, Storage::DiscOnly, Storage::Ram, Storage::DiscOnly];
     for (round, to) in ways.into_iter().enumerate() {
         for name in ["set", "ordered", "bag"] {
-            let before = node.catalog().table(name).expect("the table");
+            let before = node.catalog().get(name).expect("the table");
             let rows = seen(&before).await;
             assert_eq!(rows.0.len(), 701);
-            node.catalog().change_table_storage(name, to, Durability::Commit).await.expect("a move");
-            let table = node.catalog().table(name).expect("the table");
+            node.catalog().admin().change_table_storage(name, to, Durability::Commit).await.expect("a move");
+            let table = node.catalog().get(name).expect("the table");
             assert_eq!(table.schema().storage(), to);
             assert_eq!((seen(&table).await, table.info().expiring), (rows, 1), "{name} in {to}");
             assert_eq!(table.info().disc_bytes.is_some(), to == Storage::DiscOnly);
@@ -220,7 +220,7 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
         if to == Storage::Ram {
             // RAM tables are empty after a restart.
             for name in ["set", "ordered", "bag"] {
-                let table = node.catalog().table(name).expect("the table");
+                let table = node.catalog().get(name).expect("the table");
                 assert_eq!(table.size(), 0);
                 (0..700).for_each(|id| table.dirty_write(record(id, "first").as_ref()).expect("a write"));
                 let long = record(700, "lives long");
@@ -229,10 +229,11 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
         }
     }
     let schema = Schema::builder("cache").max_entries(10).build().expect("a schema");
-    node.catalog().create(schema).await.expect("a table");
-    let refused = node.catalog().change_table_storage("cache", Storage::DiscOnly, Durability::Commit).await;
+    node.catalog().admin().create(schema).await.expect("a table");
+    let refused =
+        node.catalog().admin().change_table_storage("cache", Storage::DiscOnly, Durability::Commit).await;
     assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
-    let cache = node.catalog().table("cache").expect("the table");
+    let cache = node.catalog().get("cache").expect("the table");
     cache
         .write(Record::new(&[Term::from(1), Term::from(2)]).expect("a record").as_ref())
         .await
@@ -256,9 +257,9 @@ async fn compaction_stops_with_the_node() {
     let data = place("disc-only-ended");
     for round in 0..scaled(4, 10) {
         let node = start(&data).await;
-        let table = match node.catalog().table("t") {
+        let table = match node.catalog().get("t") {
             Ok(table) => table,
-            Err(_) => node.catalog().create(schema("t", Kind::OrderedSet)).await.expect("a table"),
+            Err(_) => node.catalog().admin().create(schema("t", Kind::OrderedSet)).await.expect("a table"),
         };
         assert_eq!(count(&table).await, if round == 0 { 0 } else { 2_000 }, "round {round}");
         for id in 0..2_000 {
@@ -275,7 +276,7 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
     let node = start(&data).await;
     let mut ids = Vec::new();
     for name in ["good", "bad"] {
-        let table = node.catalog().create(schema(name, Kind::OrderedSet)).await.expect("a table");
+        let table = node.catalog().admin().create(schema(name, Kind::OrderedSet)).await.expect("a table");
         for id in 0..2_000 {
             table.dirty_write(record(id, "first").as_ref()).expect("a write");
         }
@@ -292,7 +293,7 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
     fs::write(&run, bytes).expect("it can be written");
 
     let node = start(&data).await;
-    let (good, bad) = (node.catalog().table("good"), node.catalog().table("bad").expect("the table"));
+    let (good, bad) = (node.catalog().get("good"), node.catalog().get("bad").expect("the table"));
     let mut refused = 0;
     for id in 0..2_000 {
         match bad.read(&Term::from(id)).await {
@@ -320,9 +321,9 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
         entry.expect("an entry").file_name().to_string_lossy().starts_with(&format!("rows-{}.", ids[1]))
     }));
     let node = start(&data).await;
-    let good = node.catalog().table("good").expect("the table");
+    let good = node.catalog().get("good").expect("the table");
     assert_eq!(count(&good).await, 2_001);
-    let bad = node.catalog().table("bad").expect("the table");
+    let bad = node.catalog().get("bad").expect("the table");
     let saved = count(&bad).await;
     assert!(saved > 500 && saved < 2_000, "{saved} rows before and behind the damage");
     assert_eq!(bad.index_read("group", &Term::from(3)).await.expect("an index read").len(), {
@@ -342,7 +343,7 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
         let node = start(&data).await;
         let mut ids = Vec::new();
         for name in ["good", "bad"] {
-            let table = node.catalog().create(schema(name, Kind::Set)).await.expect("a table");
+            let table = node.catalog().admin().create(schema(name, Kind::Set)).await.expect("a table");
             (0..300).for_each(|id| table.dirty_write(record(id, "first").as_ref()).expect("a write"));
             ids.push(table.id().0);
         }
@@ -357,10 +358,10 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
             assert_eq!(damaged.len(), 1, "{to} {round}: {damaged:?}");
             let name = tree.file_name().expect("a name").to_string_lossy().into_owned();
             assert!(damaged[0].table == "bad" && damaged[0].cause.contains(&name), "{damaged:?}");
-            let bad = node.catalog().table("bad").expect("the table");
+            let bad = node.catalog().get("bad").expect("the table");
             assert!(matches!(bad.read(&Term::from(1)).await, Err(TableError::Damaged { .. })));
             assert!(matches!(bad.write(record(1, "x").as_ref()).await, Err(TableError::Damaged { .. })));
-            let good = node.catalog().table("good").expect("the table");
+            let good = node.catalog().get("good").expect("the table");
             assert_eq!(count(&good).await, 300);
             good.write(record(1, "first").as_ref()).await.expect("a write");
             drop((good, bad));
@@ -370,17 +371,17 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
         // After renaming it back, the table is intact.
         fs::rename(&away, &tree).expect("it can be renamed");
         let node = start(&data).await;
-        assert_eq!(count(&node.catalog().table("bad").expect("the table")).await, 300, "{to}");
+        assert_eq!(count(&node.catalog().get("bad").expect("the table")).await, 300, "{to}");
         node.shutdown().await;
         fs::remove_dir_all(&tree).expect("it can be removed");
         let node = start(&data).await;
-        let bad = node.catalog().table("bad").expect("the table");
+        let bad = node.catalog().get("bad").expect("the table");
         assert_eq!(bad.clear().await.expect("the way out"), 0);
         bad.write(record(1, "again").as_ref()).await.expect("a write");
         drop(bad);
         node.shutdown().await;
         let node = start(&data).await;
-        assert_eq!(count(&node.catalog().table("bad").expect("the table")).await, 1);
+        assert_eq!(count(&node.catalog().get("bad").expect("the table")).await, 1);
         node.shutdown().await;
     }
 }
@@ -391,7 +392,7 @@ async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
     let data = place("disc-only-long-key");
     let node = start(&data).await;
     let schema = Schema::builder("long").storage(Storage::DiscOnly).build().expect("a schema");
-    let table = node.catalog().create(schema).await.expect("a table");
+    let table = node.catalog().admin().create(schema).await.expect("a table");
     let key = "k".repeat(70_000);
     let record = Record::new(&[Term::from(key.as_str()), Term::from(1)]).expect("a record");
     for refused in [table.write(record.as_ref()).await, table.dirty_write(record.as_ref())] {
@@ -417,7 +418,7 @@ async fn an_oversized_key_is_absent_for_every_kind_of_read() {
     for kind in [Kind::OrderedSet, Kind::Set, Kind::Bag] {
         let builder = Schema::builder("t").kind(kind).attribute("id", AttributeType::Any);
         let builder = builder.attribute("tag", AttributeType::Any).index("tag").storage(Storage::DiscOnly);
-        let table = node.catalog().create(builder.build().expect("a schema")).await.expect("a table");
+        let table = node.catalog().admin().create(builder.build().expect("a schema")).await.expect("a table");
         for id in 0..rows {
             let note = format!("{id}{}", "n".repeat(100));
             let record = Record::new(&[Term::from(id), Term::from(note)]).expect("a record");
@@ -449,7 +450,7 @@ async fn an_oversized_key_is_absent_for_every_kind_of_read() {
             }
         }
         assert_eq!(count(&table).await, rows as usize + 1, "the table is as healthy as before");
-        node.catalog().drop_table("t").await.expect("it goes");
+        node.catalog().admin().drop_table("t").await.expect("it goes");
     }
     node.shutdown().await;
 }

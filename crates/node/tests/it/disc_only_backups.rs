@@ -26,14 +26,14 @@ fn record(id: i64, text: &str) -> Record {
 }
 
 fn table(node: &Node, name: &str) -> Arc<Table> {
-    node.catalog().table(name).expect("the table")
+    node.catalog().get(name).expect("the table")
 }
 
 /// Three tables, one of each kind.
 async fn filled(data: &Path) -> Node {
     let node = start(data).await;
     for (name, kind) in KINDS {
-        let table = node.catalog().create(schema(name, kind)).await.expect("a table");
+        let table = node.catalog().admin().create(schema(name, kind)).await.expect("a table");
         for id in 0..ROWS {
             table.dirty_write(record(id, "first").as_ref()).expect("a write");
             if kind == Kind::Bag {
@@ -122,7 +122,7 @@ async fn disc_only_tables_are_restored_in_every_mode() {
     assert_eq!(kept[1].expiring, EXPIRING);
     // Dropped tables are recreated.
     for (name, _) in KINDS {
-        node.catalog().drop_table(name).await.expect("a drop");
+        node.catalog().admin().drop_table(name).await.expect("a drop");
     }
     node.restore("b", RestorePlan::default()).await.expect("a restore");
     assert_eq!(all(&node).await, whole);
@@ -136,7 +136,7 @@ async fn a_backup_of_disc_only_tables_is_consistent_during_writes() {
     let data = place("disc-only-backup-moment");
     let node = filled(&data).await;
     let whole = all(&node).await;
-    let moment = node.catalog().moment(60_000).await;
+    let moment = node.catalog().admin().moment(60_000).await;
     disturb(&node);
     // Flush changes and rewrite the trees while the snapshot is being read.
     for (name, _) in KINDS {
@@ -179,7 +179,7 @@ async fn disc_only_tables_survive_text_export_and_import() -> Result<(), TableEr
     let whole = all(&node).await;
     for format in [TextFormat::Jsonl, TextFormat::Csv] {
         for (at, (name, kind)) in KINDS.into_iter().enumerate() {
-            let moment = node.catalog().moment(60_000).await;
+            let moment = node.catalog().admin().moment(60_000).await;
             let still = moment.tables().iter().find(|still| still.schema.name() == name).expect("the table");
             let (mut text, options) = (Vec::new(), TextOptions { format, expiry: true });
             let count = export(&moment, still, options, &mut text, &Progress::default()).expect("an export");
@@ -209,11 +209,11 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
     };
     let long = || Term::from("k".repeat(70_000));
     for (name, fields) in [("key", [long(), Term::from(1)]), ("value", [Term::from(1), long()])] {
-        let table = node.catalog().create(shape(Storage::Ram)).await.expect("a table");
+        let table = node.catalog().admin().create(shape(Storage::Ram)).await.expect("a table");
         table.write(Record::new(&fields).expect("a record").as_ref()).await.expect("RAM holds it");
         node.backup(Some(name), None).await.expect("a backup");
-        node.catalog().drop_table("t").await.expect("it goes");
-        let table = node.catalog().create(shape(Storage::DiscOnly)).await.expect("a table");
+        node.catalog().admin().drop_table("t").await.expect("it goes");
+        let table = node.catalog().admin().create(shape(Storage::DiscOnly)).await.expect("a table");
         let kept = Record::new(&[Term::from(100), Term::from("kept")]).expect("a record");
         table.write(kept.as_ref()).await.expect("a write");
         for mode in [Mode::Clear, Mode::Keep] {
@@ -227,10 +227,11 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
             table.write(kept.as_ref()).await.expect("it takes writes");
         }
         node.restore(name, RestorePlan::only(["t"], Mode::Recreate)).await.expect("it is in RAM again");
-        assert_eq!(node.catalog().table("t").expect("it is there").size(), 1);
-        let moved = node.catalog().change_table_storage("t", Storage::DiscOnly, Durability::Commit).await;
+        assert_eq!(node.catalog().get("t").expect("it is there").size(), 1);
+        let moved =
+            node.catalog().admin().change_table_storage("t", Storage::DiscOnly, Durability::Commit).await;
         assert!(matches!(&moved, Err(TableError::BadRecord { table, .. }) if table == "t"), "{moved:?}");
-        node.catalog().drop_table("t").await.expect("it goes");
+        node.catalog().admin().drop_table("t").await.expect("it goes");
     }
     node.shutdown().await;
 }

@@ -58,7 +58,7 @@ impl FaultyCatalog {
         let (log, workers, _) = opened.expect("the log was opened").start().expect("it starts");
         catalog.local_store().set_log(log.clone());
         let held = Arc::new(Self { catalog, directory: Mutex::new(directory), log, _workers: workers });
-        held.catalog.set_storage_controller(Arc::downgrade(&held) as Weak<dyn StorageController>);
+        held.catalog.admin().set_storage_controller(Arc::downgrade(&held) as Weak<dyn StorageController>);
         held
     }
 

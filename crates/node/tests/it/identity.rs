@@ -58,7 +58,7 @@ async fn a_refused_node_keeps_its_databases_closed_until_it_starts_alone() {
     let refused = builder("n1", &data.join("second"), Some(&first));
     let refused = refused.load_in_background(true).start().await.unwrap();
     assert!(matches!(refused.loaded().await, Err(NodeError::Cluster(_))));
-    assert!(matches!(refused.catalog().absence("users"), TableError::Loading { .. }));
+    assert!(matches!(refused.catalog().directory().absence("users"), TableError::Loading { .. }));
     let database = refused.wait_for_tables(&["db0"], Duration::ZERO).await;
     assert!(matches!(database, Err(TableError::Loading { .. })), "{database:?}");
     refused.shutdown().await;

@@ -57,16 +57,17 @@ impl Change {
     async fn make(self, held: &FaultyCatalog) -> Result<(), TableError> {
         let catalog = &held.catalog;
         match self {
-            Self::Move(_, to) => catalog.change_table_storage("t", to, Durability::Commit).await,
-            Self::AddIndex => catalog.add_table_index("t", "group").await,
-            Self::DelIndex => catalog.del_table_index("t", "group").await,
+            Self::Move(_, to) => catalog.admin().change_table_storage("t", to, Durability::Commit).await,
+            Self::AddIndex => catalog.admin().add_table_index("t", "group").await,
+            Self::DelIndex => catalog.admin().del_table_index("t", "group").await,
             Self::Transform => {
-                let old = catalog.table("t")?.schema().clone();
+                let old = catalog.directory().replica("t")?.schema().clone();
                 let new = Schema::builder("t").storage(Storage::DiscOnly).durability(Durability::Commit);
                 let new = new.attribute("id", AttributeType::Any).attribute("group", AttributeType::Any);
                 let new = new.index("group").build()?;
                 let reshape = Reshape::by_name(&old, &new);
-                let count = catalog.transform_table("t", new, move |record| reshape.apply(record)).await?;
+                let count =
+                    catalog.admin().transform_table("t", new, move |record| reshape.apply(record)).await?;
                 assert_eq!(count, ROWS as u64);
                 Ok(())
             }
@@ -87,7 +88,7 @@ impl Change {
     /// Returns whether the change was applied. Either way, the table and its index must be intact and
     /// writable.
     async fn check(self, held: &FaultyCatalog, is_restarted: bool) -> bool {
-        let table = held.catalog.table("t").expect("the table was there");
+        let table = held.catalog.directory().replica("t").expect("the table was there");
         let is_applied = self.is_applied(&table);
         let schema = table.schema().clone();
         assert_eq!(schema.arity(), if self == Self::Transform && is_applied { 2 } else { 3 });
@@ -129,7 +130,7 @@ fn record(id: i64) -> Record {
 
 async fn filled(disc: &FaultyDisc, trees: &MemoryTrees, change: Change) -> Arc<FaultyCatalog> {
     let held = FaultyCatalog::start_with_trees(disc, trees);
-    let table = held.catalog.create(change.schema()).await.expect("a table");
+    let table = held.catalog.admin().create(change.schema()).await.expect("a table");
     let records: Vec<Record> = (0..ROWS).map(record).collect();
     for some in records.chunks(100) {
         table.write_all(some).await.expect("it is filled");
@@ -206,7 +207,7 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
         tokio::spawn(async move { change.make(&held).await })
     };
     let is_there = |seen: &mut bool| {
-        let changes = held.catalog.changes();
+        let changes = held.catalog.admin().changes();
         *seen |= !changes.is_empty();
         match (changes.first(), rows) {
             (None, _) => *seen,
@@ -219,7 +220,7 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
         looks += 1;
         tokio::task::yield_now().await;
     }
-    let answer = held.catalog.cancel_change("t").await;
+    let answer = held.catalog.admin().cancel_change("t").await;
     let done = making.await.expect("it does not panic");
     let is_applied = match (&answer, &done) {
         (Ok(true), Err(TableError::Cancelled(_))) => false,
@@ -232,11 +233,12 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     assert_eq!(change.check(&again, true).await, is_applied, "{change:?} at {rows:?}, after a crash");
     // The cancelled change leaves nothing behind.
     again.checkpoint().expect("a checkpoint");
-    let on_disc = again.catalog.table("t").expect("the table").schema().storage() == Storage::DiscOnly;
+    let on_disc =
+        again.catalog.directory().replica("t").expect("the table").schema().storage() == Storage::DiscOnly;
     assert!(again.catalog.local_store().copies().iter().filter(|copy| copy.is_disc_only()).count() <= 1);
     assert!(
         trees.restart().names().len() <= 2
-            && on_disc == (again.catalog.table("t").expect("it").info().disc_bytes.is_some())
+            && on_disc == (again.catalog.directory().replica("t").expect("it").info().disc_bytes.is_some())
     );
     is_applied
 }
@@ -284,8 +286,8 @@ fn mover(
         let mut moves = 0;
         while moves < 8 || !ended.load(Ordering::SeqCst) {
             for to in [Storage::DiscOnly, Storage::Disc, Storage::DiscOnly, Storage::Ram] {
-                held.catalog.change_table_storage("t", to, Durability::Commit).await.expect("a move");
-                held.catalog.maintain();
+                held.catalog.admin().change_table_storage("t", to, Durability::Commit).await.expect("a move");
+                held.catalog.maintenance().maintain();
                 moves += 1;
                 let before = done.load(Ordering::SeqCst);
                 while done.load(Ordering::SeqCst) < before + 5 && !ended.load(Ordering::SeqCst) {
@@ -312,7 +314,7 @@ async fn until_done(ended: &AtomicBool, done: &AtomicI64, enough: i64) {
 async fn handles_and_subscriptions_go_on_while_the_rows_move() {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
-    let table = held.catalog.table("t").expect("the table");
+    let table = held.catalog.directory().replica("t").expect("the table");
     let mut events = table.subscribe(Detail::Detailed, Some(1 << 20)).expect("a subscription");
     let (ended, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicI64::new(0)));
     let moving = mover(&held, &ended, &done);
@@ -357,9 +359,9 @@ async fn handles_and_subscriptions_go_on_while_the_rows_move() {
     }
     assert!(events.try_recv().is_none(), "a move produces no events");
     // A handle from before the moves agrees with the catalog.
-    let newest = held.catalog.table("t").expect("the table");
+    let newest = held.catalog.directory().replica("t").expect("the table");
     assert_eq!((table.id(), table.size()), (newest.id(), newest.size()));
-    held.catalog.drop_table("t").await.expect("a drop");
+    held.catalog.admin().drop_table("t").await.expect("a drop");
     assert!(events.recv().await.is_none());
     assert!(matches!(table.read(&Term::Int(1)).await, Err(TableError::NoTable(_))));
 }
@@ -368,7 +370,7 @@ async fn handles_and_subscriptions_go_on_while_the_rows_move() {
 async fn transactions_across_moves_lose_nothing_and_see_one_state() {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
-    let table = held.catalog.table("t").expect("the table");
+    let table = held.catalog.directory().replica("t").expect("the table");
     let total: i64 = (0..ROWS).map(|id| id % GROUPS).sum();
     let (ended, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicI64::new(0)));
     let moving = mover(&held, &ended, &done);
@@ -409,7 +411,7 @@ async fn transactions_across_moves_lose_nothing_and_see_one_state() {
                     async move {
                         let first = tx.fold(&table, 0, |sum, record| sum + number(record, 1)).await?;
                         tokio::task::yield_now().await;
-                        let again = held.catalog.table("t")?;
+                        let again = held.catalog.directory().replica("t")?;
                         let second = tx.fold(&again, 0, |sum, record| sum + number(record, 1)).await?;
                         Ok::<_, TableError>((first, second))
                     }
@@ -442,21 +444,25 @@ async fn transactions_across_moves_lose_nothing_and_see_one_state() {
 async fn a_snapshot_from_before_a_move_retains_its_rows_until_dropped() {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
-    let table = held.catalog.table("t").expect("the table");
+    let table = held.catalog.directory().replica("t").expect("the table");
     let store = held.catalog.local_store();
     let old = store.copy(table.id()).expect("it is here");
-    let moment = held.catalog.moment(60_000).await;
-    held.catalog.change_table_storage("t", Storage::DiscOnly, Durability::Commit).await.expect("a move");
+    let moment = held.catalog.admin().moment(60_000).await;
+    held.catalog
+        .admin()
+        .change_table_storage("t", Storage::DiscOnly, Durability::Commit)
+        .await
+        .expect("a move");
     for id in 0..ROWS / 2 {
         table.delete(&Term::Int(id)).await.expect("a delete");
     }
-    held.catalog.maintain();
+    held.catalog.maintenance().maintain();
     let still = moment.tables().iter().find(|still| still.table.name() == "t").expect("the table");
     let rows: usize = moment.pages(still).map(|page| page.expect("a page").len()).sum();
     assert_eq!(rows as i64, ROWS, "the rows of the moment");
     assert_eq!(table.size() as i64, ROWS / 2);
     drop(moment);
-    held.catalog.maintain();
+    held.catalog.maintenance().maintain();
     assert_eq!((old.len(), old.memory()), (0, 0), "the old rows are no longer visible");
     assert!(old.is_gone());
     // A caller that still holds the old replica gets an error rather than a false "not found".
@@ -480,15 +486,16 @@ async fn a_record_that_cannot_be_transformed_leaves_a_table_on_disc_as_it_was() 
             Ok(Record::new([TermRef::from(id), TermRef::NIL])?)
         }
     };
-    let refused = held.catalog.transform_table("t", shape(), late).await;
+    let refused = held.catalog.admin().transform_table("t", shape(), late).await;
     assert!(matches!(refused, Err(TableError::BadRecord { .. })), "{refused:?}");
     let panicking = |_: RecordRef<'_>| -> Result<Record, TableError> { panic!("boom") };
-    let refused = held.catalog.transform_table("t", shape(), panicking).await;
+    let refused = held.catalog.admin().transform_table("t", shape(), panicking).await;
     assert!(matches!(refused, Err(TableError::Aborted(_))), "{refused:?}");
     assert!(!Change::Transform.check(&held, false).await);
     let ram = shape().alter().storage(Storage::Ram).build().expect("a schema");
     let refused = held
         .catalog
+        .admin()
         .transform_table("t", ram, |_| -> Result<Record, TableError> { panic!("not asked") })
         .await;
     assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");

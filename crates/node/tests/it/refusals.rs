@@ -26,7 +26,7 @@ fn shape(name: &str, storage: Storage, attributes: &[&str]) -> Schema {
 }
 
 async fn write(catalog: &Catalog, name: &str, id: i64) -> Result<(), TableError> {
-    let table = catalog.table(name)?;
+    let table = catalog.directory().replica(name)?;
     let arity = table.schema().arity();
     let fields = [TermRef::from(id), TermRef::from(id % 2), TermRef::NIL];
     table.write(Record::new(fields[..arity].iter().copied())?.as_ref()).await
@@ -63,23 +63,23 @@ const ALL: [TableChange; 11] = [
 impl TableChange {
     async fn of(self, catalog: &Arc<Catalog>, storage: Storage) -> Result<(), TableError> {
         match self {
-            Self::Create => catalog.create(shape("new", storage, &["id", "group"])).await.map(drop),
-            Self::Drop => catalog.drop_table("t").await,
-            Self::AddIndex => catalog.add_table_index("t", "note").await,
-            Self::DropIndex => catalog.del_table_index("t", "group").await,
-            Self::Access => catalog.change_table_access_mode("t", AccessMode::ReadOnly).await,
-            Self::Move(to) => catalog.change_table_storage("t", to, Durability::Commit).await,
+            Self::Create => catalog.admin().create(shape("new", storage, &["id", "group"])).await.map(drop),
+            Self::Drop => catalog.admin().drop_table("t").await,
+            Self::AddIndex => catalog.admin().add_table_index("t", "note").await,
+            Self::DropIndex => catalog.admin().del_table_index("t", "group").await,
+            Self::Access => catalog.admin().change_table_access_mode("t", AccessMode::ReadOnly).await,
+            Self::Move(to) => catalog.admin().change_table_storage("t", to, Durability::Commit).await,
             Self::Transform => {
                 let new = shape("t", storage, &["id", "group"]);
-                let reshape = Reshape::by_name(&catalog.table("t")?.schema(), &new);
+                let reshape = Reshape::by_name(&catalog.directory().replica("t")?.schema(), &new);
                 let change = move |record: mnemon_term::RecordRef<'_>| reshape.apply(record);
-                catalog.transform_table("t", new, change).await.map(drop)
+                catalog.admin().transform_table("t", new, change).await.map(drop)
             }
             Self::Replace => {
                 let new = shape("t", storage, &["id", "group"]);
-                catalog.bulk_load_aside(new).await?.finish().await.map(drop)
+                catalog.admin().bulk_load_aside(new).await?.finish().await.map(drop)
             }
-            Self::BulkLoad => catalog.bulk_load_in_place("t").await?.finish().await.map(drop),
+            Self::BulkLoad => catalog.admin().bulk_load_in_place("t").await?.finish().await.map(drop),
         }
     }
 }
@@ -87,7 +87,7 @@ impl TableChange {
 /// The state of each table, and the number of table replicas in the store.
 async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
     let mut all = Vec::new();
-    for table in catalog.user_tables() {
+    for table in catalog.directory().user_tables() {
         let copy = catalog.local_store().copy(table.id()).expect("the copy of a table");
         let schema = table.schema().clone();
         let is_empty = after_restart && schema.storage() == Storage::Ram;
@@ -111,7 +111,7 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
 /// Fills the log by deleting missing keys, first long and then short ones. The log reserves some space for
 /// user deletes, which expiry deletes cannot use. If `all` is set, that reserve is filled too.
 fn use_up_log(held: &FaultyCatalog, left: usize, all: bool) {
-    let table = held.catalog.table("filler").expect("it was made").id();
+    let table = held.catalog.directory().replica("filler").expect("it was made").id();
     let delete = |bytes: usize, cause| vec![Op::Delete { key: vec![1; bytes].into(), cause, version: 0 }];
     let mut entries = vec![delete(4_000, Cause::Expired), delete(left, Cause::Expired)];
     if all {
@@ -139,9 +139,14 @@ async fn a_table_change_refused_by_a_full_disc_has_no_effect() {
             let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
             let held = FaultyCatalog::start_with_trees(&disc, &trees);
             let catalog = &held.catalog;
-            catalog.create(shape("t", storage, &["id", "group", "note"])).await.expect("there is room");
+            catalog
+                .admin()
+                .create(shape("t", storage, &["id", "group", "note"]))
+                .await
+                .expect("there is room");
             let filler = Schema::builder("filler").storage(Storage::Disc).durability(Durability::None);
             catalog
+                .admin()
                 .create(filler.attribute("id", AttributeType::Any).build().expect("a schema"))
                 .await
                 .expect("room");

@@ -16,7 +16,7 @@ const ROWS: i64 = 40;
 
 impl FaultyCatalog {
     async fn fill(&self) -> Result<(), TableError> {
-        let table = self.catalog.create(old_shape()).await?;
+        let table = self.catalog.admin().create(old_shape()).await?;
         for id in 0..ROWS {
             let record = Record::new([TermRef::from(id), TermRef::from(id % 4), TermRef::from("x")])?;
             table.write(record.as_ref()).await?;
@@ -26,14 +26,14 @@ impl FaultyCatalog {
 
     async fn transform(&self) -> Result<u64, TableError> {
         let new = new_shape();
-        let reshape = Reshape::by_name(&self.catalog.table("t")?.schema(), &new);
-        self.catalog.transform_table("t", new, move |record| reshape.apply(record)).await
+        let reshape = Reshape::by_name(&self.catalog.get("t")?.schema(), &new);
+        self.catalog.admin().transform_table("t", new, move |record| reshape.apply(record)).await
     }
 
     /// Returns whether the table has its new shape. Either way, it and its indexes must be intact and
     /// writable.
     async fn check(&self) -> bool {
-        let table = self.catalog.table("t").expect("the table was there");
+        let table = self.catalog.get("t").expect("the table was there");
         let is_new = table.schema().arity() == 2;
         let (names, rows): (&[&str], i64) =
             if is_new { (&["id", "group"], ROWS) } else { (&["id", "group", "note"], ROWS) };
@@ -112,7 +112,7 @@ async fn a_transformation_is_rolled_back_on_a_full_disc() {
     assert!(
         !FaultyCatalog::start(&disc.restart(Fate::Kept))
             .catalog
-            .table("t")
+            .get("t")
             .unwrap()
             .schema()
             .attribute_names()
@@ -126,7 +126,7 @@ async fn a_table_moves_to_disc_and_back_and_its_schema_shows_it() {
     let disc = FaultyDisc::new();
     let held = FaultyCatalog::start(&disc);
     let ram = old_shape().alter().storage(Storage::Ram).build().unwrap();
-    let table = held.catalog.create(ram).await.unwrap();
+    let table = held.catalog.admin().create(ram).await.unwrap();
     let write = async |id: i64| {
         let record = Record::new([TermRef::from(id), TermRef::from(id % 4), TermRef::NIL]).unwrap();
         table.write(record.as_ref()).await.unwrap();
@@ -135,16 +135,16 @@ async fn a_table_moves_to_disc_and_back_and_its_schema_shows_it() {
         write(id).await;
     }
     let often = parse_durability("interval:7").unwrap();
-    held.catalog.change_table_storage("t", Storage::Disc, often).await.unwrap();
+    held.catalog.admin().change_table_storage("t", Storage::Disc, often).await.unwrap();
     assert_eq!((table.schema().storage(), table.schema().durability()), (Storage::Disc, often));
     // The existing handle still works.
     write(ROWS).await;
     held.log.sync(SYNC_WITHIN).unwrap();
     let again = FaultyCatalog::start(&disc.restart(Fate::Lost));
-    let found = again.catalog.table("t").unwrap();
+    let found = again.catalog.get("t").unwrap();
     assert_eq!(found.size() as i64, ROWS + 1);
     assert_eq!(found.index_read("group", &Term::Int(3)).await.unwrap().len() as i64, ROWS / 4);
-    again.catalog.change_table_storage("t", Storage::Ram, Durability::Commit).await.unwrap();
+    again.catalog.admin().change_table_storage("t", Storage::Ram, Durability::Commit).await.unwrap();
     assert_eq!(found.size() as i64, ROWS + 1);
     let none = Catalog::local(Box::new(ManualClock::at(1)));
     let none = Arc::new(none);
@@ -163,8 +163,8 @@ async fn cancelled_somewhere(turn: usize) -> bool {
         tokio::spawn(async move {
             match turn % 3 {
                 0 => held.transform().await.map(drop),
-                1 => held.catalog.change_table_storage("t", Storage::Ram, Durability::Commit).await,
-                _ => held.catalog.add_table_index("t", "note").await,
+                1 => held.catalog.admin().change_table_storage("t", Storage::Ram, Durability::Commit).await,
+                _ => held.catalog.admin().add_table_index("t", "note").await,
             }
         })
     };
@@ -172,7 +172,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     for _ in 0..turn {
         tokio::task::yield_now().await;
     }
-    let answer = held.catalog.cancel_change("t").await;
+    let answer = held.catalog.admin().cancel_change("t").await;
     let done = changing.await.expect("it does not panic");
     let is_made = match (&answer, &done) {
         (Ok(true), Err(TableError::Cancelled(_))) => false,
@@ -184,7 +184,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     held.log.sync(SYNC_WITHIN).expect("it syncs");
     let again = FaultyCatalog::start(&disc.restart(Fate::Lost));
     let is_so = |held: &FaultyCatalog, place| {
-        let table = held.catalog.table("t").expect("the table");
+        let table = held.catalog.get("t").expect("the table");
         let schema = table.schema();
         match turn % 3 {
             0 => (schema.arity() == 2, place),
@@ -198,7 +198,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     );
     if turn % 3 == 1 && is_made {
         // A RAM table is empty after a restart.
-        assert_eq!(again.catalog.table("t").expect("the table").size(), 0);
+        assert_eq!(again.catalog.get("t").expect("the table").size(), 0);
     } else {
         again.check().await;
     }
@@ -236,18 +236,18 @@ async fn a_transformation_merges_equal_bag_records_in_every_storage() {
                 names.iter().fold(builder, |builder, name| builder.attribute(*name, AttributeType::Any));
             builder.build().expect("a schema")
         };
-        let table = catalog.create(shape(&["id", "tag", "note"])).await.expect("a table");
+        let table = catalog.admin().create(shape(&["id", "tag", "note"])).await.expect("a table");
         for [id, tag, note] in [[1, 1, 1], [1, 1, 2], [1, 2, 3], [2, 1, 4]] {
             let record = Record::new([TermRef::from(id), TermRef::from(tag), TermRef::from(note)]);
             table.write(record.expect("a record").as_ref()).await.expect("it takes it");
         }
         let new = shape(&["id", "tag"]);
         let reshape = Reshape::by_name(&table.schema(), &new);
-        let count = catalog.transform_table("t", new, move |record| reshape.apply(record)).await;
+        let count = catalog.admin().transform_table("t", new, move |record| reshape.apply(record)).await;
         assert_eq!(count, Ok(4), "{storage:?}");
         assert_eq!(table.lookup(&Term::Int(1)).await.expect("it answers").len(), 2, "{storage:?}");
         let left = table.fold(0, |count, _| count + 1).await;
         assert_eq!(left, Ok(3), "{storage:?}");
-        catalog.drop_table("t").await.expect("it goes");
+        catalog.admin().drop_table("t").await.expect("it goes");
     }
 }

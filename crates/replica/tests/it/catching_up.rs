@@ -18,7 +18,7 @@ fn snapshots_needed() -> usize {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let schema =
         Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
-    let table = runtime.block_on(group.catalog.create(schema.build().unwrap())).unwrap();
+    let table = runtime.block_on(group.catalog.admin().create(schema.build().unwrap())).unwrap();
     let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
     // Ignore errors, because a write may be refused during an election.
     let write = || (0..WRITES).for_each(|_| drop(runtime.block_on(table.write(record.as_ref()))));
@@ -53,7 +53,7 @@ fn a_snapshot_lifts_a_fence_that_was_lifted_while_the_member_was_cut_off() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let schema =
         Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
-    let table = runtime.block_on(group.catalog.create(schema.build().unwrap())).unwrap();
+    let table = runtime.block_on(group.catalog.admin().create(schema.build().unwrap())).unwrap();
     let change = |change: GuardedChange| {
         let is_applied = || runtime.block_on(group.copies[0].change_guarded(change.clone())).is_ok();
         wait_until(is_applied, || format!("{change:?} is refused"));

@@ -81,7 +81,7 @@ fn run<D: Fn(&Group, u64) -> bool + Sync>(seed: &Seed, disturb: impl Fn() -> D) 
 fn run_on(group: &Group, seed: &Seed, disturb: impl Fn(&Group, u64) -> bool + Sync) {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let table = &runtime().block_on(async {
-        let table = group.catalog.create(accounts()).await.unwrap();
+        let table = group.catalog.admin().create(accounts()).await.unwrap();
         for number in 0..ACCOUNTS {
             table.write(account(number, BALANCE).as_ref()).await.unwrap();
         }

@@ -27,8 +27,11 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
         Some(timeout_ms) => timeout_ms.unsigned_abs(),
     };
     let within = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms));
-    let copied =
-        context.catalog.wait_for_copies(context.database, usize::try_from(wanted).unwrap_or(0), within);
+    let copied = context.catalog.groups().wait_for_copies(
+        context.database,
+        usize::try_from(wanted).unwrap_or(0),
+        within,
+    );
     Ok(Box::pin(async move { Answer::Int(i64::try_from(copied.await).unwrap_or(i64::MAX)) }))
 }
 

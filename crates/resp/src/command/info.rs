@@ -65,8 +65,8 @@ pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Exe
 /// The handle of an unpartitioned database that has no replica on this node.
 fn remote_database(host: &Host, number: usize) -> Option<Arc<Table>> {
     let name = format!("db{number}");
-    host.catalog.remote_group(&name)?;
-    host.catalog.routed_table(&name).ok().filter(|table| table.partitions().is_none())
+    host.catalog.directory().remote_group(&name)?;
+    host.catalog.get(&name).ok().filter(|table| table.partitions().is_none())
 }
 
 fn requested_sections(args: Args<'_>) -> Vec<Section> {
@@ -256,15 +256,18 @@ fn replication(host: &Host, lines: &mut Lines) {
     lines.put("second_repl_offset", -1);
     lines.put("repl_backlog_active", 0);
     let catalog = &host.catalog;
-    for (number, table) in (0..DATABASES)
-        .filter_map(|number| Some((number, catalog.table_as_whole(&format!("db{number}")).ok()?)))
+    for (number, table) in
+        (0..DATABASES).filter_map(|number| Some((number, catalog.get(&format!("db{number}")).ok()?)))
     {
         let (role, durability) = (role(catalog, &table), effective_durability(&table));
         if number > 0 && role == "local" {
             continue;
         }
-        let leader =
-            catalog.holders(&table).filter(|_| !table.is_remote()).and_then(|holders| holders.leader);
+        let leader = catalog
+            .groups()
+            .holders(&table)
+            .filter(|_| !table.is_remote())
+            .and_then(|holders| holders.leader);
         let leader = leader.map(|leader| format!(",leader={leader}")).unwrap_or_default();
         let durability = durability.as_deref().unwrap_or("none").replace(':', "-");
         lines.put(
@@ -286,7 +289,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
         let info = match remote_database(host, number) {
             // Redis Cluster clients add up the counts of all nodes.
             Some(remote) if !lines.1 => remote.recent_info(),
-            _ if host.catalog.remote_group(&table.name()).is_some() => continue,
+            _ if host.catalog.directory().remote_group(&table.name()).is_some() => continue,
             _ => table.info(),
         };
         if info.size > 0 {
@@ -295,8 +298,8 @@ fn keyspace(host: &Host, lines: &mut Lines) {
         }
     }
     // For a partitioned database, report only this node's keys, as a Redis Cluster node does.
-    for (number, of) in &*host.catalog.all_partitioned() {
-        let here = of.names().iter().filter_map(|name| host.catalog.partition_here(name));
+    for (number, of) in &host.catalog.directory().all_partitioned() {
+        let here = of.names().iter().filter_map(|name| host.catalog.directory().partition_here(name));
         let (keys, expiring) = here
             .map(|table| table.info())
             .fold((0, 0), |(keys, expiring), info| (keys + info.size, expiring + info.expiring));
@@ -309,7 +312,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
 /// Writes one line per table. The table name is a value, not a field name: clients look for fields such as
 /// `loading` and `role` in every section, and would mistake a table of that name for the field.
 fn tables(host: &Host, lines: &mut Lines) {
-    let user_tables = host.catalog.user_tables();
+    let user_tables = host.catalog.directory().user_tables();
     let shown = user_tables.iter().filter(|table| !table.is_database());
     for (number, table) in shown.enumerate() {
         let info = table.info();

@@ -43,7 +43,7 @@ impl<'s> Context<'s> {
     /// Looks up a database by number. If the command runs on a partition of that database, returns the partition.
     pub(crate) fn numbered(&self, number: usize) -> Arc<Table> {
         if self.is_cross_group {
-            return self.catalog.cross_group_database(number);
+            return self.catalog.directory().cross_group_database(number);
         }
         let is_own = partition_number(&self.database.name()).is_some_and(|(database, _)| database == number);
         Arc::clone(if is_own { self.database } else { self.catalog.database(number) })

@@ -28,9 +28,9 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
     let found = match std::str::from_utf8(name) {
         Ok(name) if context.is_cross_group => match mnemon_table::database_number(name) {
             Some(number) => Ok(context.numbered(number)),
-            None => context.catalog.table_anywhere(name),
+            None => context.catalog.directory().check_table(name).and_then(|()| context.catalog.get(name)),
         },
-        Ok(name) => context.catalog.table(name),
+        Ok(name) => context.catalog.directory().replica(name),
         Err(_) => Err(TableError::NoTable(String::from_utf8_lossy(name).into_owned())),
     };
     found.map_err(|error| error_reply::from_table_error(&error))

@@ -15,8 +15,8 @@ pub(super) fn effective_durability(table: &Table) -> Option<String> {
 
 /// This node's role in a table.
 pub(super) fn role(catalog: &Catalog, table: &Table) -> &'static str {
-    let own = catalog.member_name();
-    match catalog.holders(table) {
+    let own = catalog.router().member_name();
+    match catalog.groups().holders(table) {
         _ if table.partitions().is_some() => "partitioned",
         _ if table.is_remote() => "none",
         None => "local",

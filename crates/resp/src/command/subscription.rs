@@ -190,7 +190,7 @@ mod tests {
     async fn a_record_that_cannot_be_encoded_is_reported_instead_of_sent_as_an_empty_object() {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         let schema = Schema::builder("t").attributes(parse_attributes("id,v").unwrap()).build().unwrap();
-        let table = catalog.create(schema).await.unwrap();
+        let table = catalog.admin().create(schema).await.unwrap();
         let too_short = Record::new(&[Term::from(7)]).unwrap().into_bytes();
         let row = Row::bytes(1, None, b"key", &too_short);
 

@@ -12,7 +12,7 @@ use crate::session::Session;
 
 /// `T.CHANGES`: the running and queued changes, oldest first.
 pub(super) fn changes(session: &mut Session, _: Args<'_>) -> Answer {
-    let changes = session.host().catalog.changes();
+    let changes = session.host().catalog.admin().changes();
     Reply::Array(changes.iter().map(|change| Reply::Map(describe(change))).collect()).into()
 }
 
@@ -38,7 +38,7 @@ pub(super) fn cancel(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
     let name = String::from_utf8_lossy(arg(args, 1)).into_owned();
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
-        let cancelled = catalog.cancel_change(&name).await;
+        let cancelled = catalog.admin().cancel_change(&name).await;
         cancelled.map_or_else(
             |error| error_reply::from_table_error(&error),
             |is_so| Reply::Int(i64::from(is_so)).into(),

@@ -20,18 +20,18 @@ const LISTED: usize = 100;
 /// node, and lists the most recent ones.
 pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
-    let table = match catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))) {
+    let table = match catalog.get(&String::from_utf8_lossy(arg(args, 1))) {
         Ok(table) => table,
         Err(refused) => return error_reply::from_table_error(&refused),
     };
     // For a partitioned table, this node knows only the conflicts in its own partitions.
     let copies = match table.partitions() {
         Some(of) if of.partition_layout.consistency == Consistency::Eventual => {
-            of.names().iter().filter_map(|name| catalog.partition_here(name)).collect()
+            of.names().iter().filter_map(|name| catalog.directory().partition_here(name)).collect()
         }
         _ => vec![table.clone()],
     };
-    let lost: Option<Vec<Conflicts>> = copies.iter().map(|copy| catalog.lost_writes(copy)).collect();
+    let lost: Option<Vec<Conflicts>> = copies.iter().map(|copy| catalog.groups().lost_writes(copy)).collect();
     let Some(lost) = lost else {
         let cause =
             "only eventually consistent tables have conflicts, and this one is local or strongly consistent";

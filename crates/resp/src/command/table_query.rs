@@ -93,7 +93,7 @@ pub(super) fn explain(host: &Host, args: Args<'_>) -> Answer {
     }
     let explain = || {
         let refused = |error| error_reply::from_table_error(&error);
-        let table = host.catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))).map_err(refused)?;
+        let table = host.catalog.get(&String::from_utf8_lossy(arg(args, 1))).map_err(refused)?;
         if table.is_database() {
             return Err(no_attributes(&table));
         }

@@ -114,7 +114,7 @@ pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
     if once.was_given("DURABILITY") {
         check_durability_allowed(schema.storage())?;
     }
-    Ok(change(context, |catalog| async move { catalog.create_anywhere(schema).await.map(drop) }))
+    Ok(change(context, |catalog| async move { catalog.admin().create_anywhere(schema).await.map(drop) }))
 }
 
 /// Rejects a durability setting for a table that is stored only in RAM.
@@ -197,7 +197,7 @@ fn apply_create_option(
 /// `T.DROP table`
 pub(super) fn drop_table(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = text(args, 1);
-    Ok(change(context, |catalog| async move { catalog.drop_table(&name).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().drop_table(&name).await }))
 }
 
 /// `T.ADDINDEX table attribute[+attribute...] [UNIQUE]`
@@ -207,19 +207,19 @@ pub(super) fn add_index(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
         return Err(error_reply::with_quoted_input("ERR unknown option '", option, usage));
     }
     let (name, index) = (text(args, 1), IndexSpec::new(text(args, 2), args.len() > 3));
-    Ok(change(context, |catalog| async move { catalog.add_index(&name, index).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().add_index(&name, index).await }))
 }
 
 /// `T.DELINDEX table attribute`
 pub(super) fn del_index(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (name, attribute) = (text(args, 1), text(args, 2));
-    Ok(change(context, |catalog| async move { catalog.del_table_index(&name, &attribute).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().del_table_index(&name, &attribute).await }))
 }
 
 /// `T.ACCESS table rw|ro`
 pub(super) fn set_access(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (name, mode) = (text(args, 1), access(arg(args, 2))?);
-    Ok(change(context, |catalog| async move { catalog.change_table_access_mode(&name, mode).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().change_table_access_mode(&name, mode).await }))
 }
 
 /// `T.TTL table ms|none`
@@ -228,7 +228,7 @@ pub(super) fn set_ttl(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFut
     let refused = Answer::error("BADSCHEMA T.TTL takes a number of milliseconds above 0, or none");
     let ttl_ms =
         if is("none", value) { None } else { Some(natural(value).filter(|ms| *ms > 0).ok_or(refused)?) };
-    Ok(change(context, |catalog| async move { catalog.change_table_ttl(&name, ttl_ms).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().change_table_ttl(&name, ttl_ms).await }))
 }
 
 /// `T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]`
@@ -251,10 +251,9 @@ pub(super) fn set_bounds(context: &Context<'_>, args: Args<'_>) -> Result<Schema
         }
         once.insert_unique(option)?;
     }
-    Ok(change(
-        context,
-        |catalog| async move { catalog.change_table_bounds(&name, max_entries, max_bytes).await },
-    ))
+    Ok(change(context, |catalog| async move {
+        catalog.admin().change_table_bounds(&name, max_entries, max_bytes).await
+    }))
 }
 
 /// `T.STORAGE table ram|disc|disc_only [DURABILITY d]`
@@ -273,10 +272,9 @@ pub(super) fn set_storage(context: &Context<'_>, args: Args<'_>) -> Result<Schem
             return Err(error_reply::with_quoted_input("ERR unknown or incomplete option '", option, usage));
         }
     };
-    Ok(change(
-        context,
-        |catalog| async move { catalog.change_table_storage(&name, storage, durability).await },
-    ))
+    Ok(change(context, |catalog| async move {
+        catalog.admin().change_table_storage(&name, storage, durability).await
+    }))
 }
 
 /// `T.COPY ADD table node [storage]`, `T.COPY DROP table node`, `T.COPY MOVE table from to`,
@@ -295,7 +293,7 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
             return Err(error_reply::with_quoted_input("ERR unknown or incomplete option '", what, usage));
         }
     };
-    Ok(change(context, |catalog| async move { catalog.change_copies(&name, change_of_copies).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().change_copies(&name, change_of_copies).await }))
 }
 
 /// `T.PLACE name [PARTITIONS n] COPIES all|N|node[:storage],... [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`,
@@ -305,7 +303,7 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
         PARTITIONS n COPIES n [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`, `T.PLACE database CONSISTENCY eventual`";
     let name = text(args, 1);
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {
-        return Ok(change(context, |catalog| async move { catalog.share_database(&name).await }));
+        return Ok(change(context, |catalog| async move { catalog.admin().share_database(&name).await }));
     }
     let is_partitioned = args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option));
     let invalid =
@@ -338,20 +336,20 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
     if layout.placement.is_none() {
         return Err(invalid(arg(args, 2)));
     }
-    Ok(change(context, |catalog| async move { catalog.change_layout(&name, layout).await }))
+    Ok(change(context, |catalog| async move { catalog.admin().change_layout(&name, layout).await }))
 }
 
 /// `T.LIST`: the names of the databases in use and of all tables, including those with no replica on this
 /// node.
 pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
-    let mut names: Vec<String> = catalog.tables().iter().map(|table| table.name()).collect();
+    let mut names: Vec<String> = catalog.directory().tables().iter().map(|table| table.name()).collect();
     // Every node has a local table for each database, so a remote database may already be in `names`. Do not
     // list it twice.
     let elsewhere: Vec<String> =
-        catalog.remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
+        catalog.directory().remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);
-    names.retain(|name| !catalog.is_partition(name));
+    names.retain(|name| !catalog.directory().is_partition(name));
     Reply::Array(names.into_iter().map(Reply::bulk).collect()).into()
 }
 
@@ -359,10 +357,10 @@ pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
 pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
     match session.table(arg(args, 1)) {
         Ok(table) => {
-            let placement = session.host().catalog.current_placement(&table.schema());
+            let placement = session.host().catalog.directory().current_placement(&table.schema());
             let mut facts = describe(&table, &placement);
-            facts.extend(describe_copies(session.host().catalog.holders(&table)));
-            let risk = session.host().catalog.risk_of_mixed(&table.name());
+            facts.extend(describe_copies(session.host().catalog.groups().holders(&table)));
+            let risk = session.host().catalog.directory().risk_of_mixed(&table.name());
             facts.extend(risk.map(|risk| (Reply::StaticBulk("risk"), Reply::bulk(risk))));
             Reply::Map(facts).into()
         }

@@ -30,10 +30,13 @@ struct TransformOptions<'a> {
 /// lists the new set. Returns the number of records.
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = String::from_utf8_lossy(arg(args, 1));
-    let table = match context.catalog.partitioned_table(&name) {
-        Some(_) => {
-            context.catalog.table_anywhere(&name).map_err(|error| error_reply::from_table_error(&error))?
-        }
+    let table = match context.catalog.directory().partitioned_table(&name) {
+        Some(_) => context
+            .catalog
+            .directory()
+            .check_table(&name)
+            .and_then(|()| context.catalog.get(&name))
+            .map_err(|error| error_reply::from_table_error(&error))?,
         None => record::table(context, arg(args, 1))?,
     };
     if table.is_database() {
@@ -46,7 +49,7 @@ pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
     let reshape = reshape(&source, &schema, &wanted)?;
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
-        match catalog.reshape_table(source, schema, reshape).await {
+        match catalog.admin().reshape_table(source, schema, reshape).await {
             Ok(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)).into(),
             Err(error) => error_reply::from_table_error(&error),
         }

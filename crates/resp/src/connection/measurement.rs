@@ -44,7 +44,7 @@ impl Measurement {
         }
         if self.sample_weight > 0
             && let Some(table) = subject::table(command, args, self.database)
-            && (!self.is_error || host.catalog.table_as_whole(&table).is_ok())
+            && (!self.is_error || host.catalog.get(&table).is_ok())
         {
             let is_write = !command.has(flag::READONLY);
             host.catalog.diagnostics.latencies.record(table, is_write, self.took, self.sample_weight);

@@ -82,7 +82,7 @@ impl Call for CommandCall {
     }
 
     fn locate(&self) -> Location {
-        self.caller.host.catalog.locate(&self.to)
+        self.caller.host.catalog.directory().locate(&self.to)
     }
 
     fn only_reads(&self) -> bool {

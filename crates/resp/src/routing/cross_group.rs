@@ -35,12 +35,13 @@ pub(crate) fn needs_two_phase_commit(
     catalog: &Catalog,
     used: &BTreeSet<Destination>,
 ) -> Result<bool, TableError> {
-    let place = |to: &Destination| (catalog.raft_group(to), catalog.remote_group(to.name()));
+    let place =
+        |to: &Destination| (catalog.directory().raft_group(to), catalog.directory().remote_group(to.name()));
     let Some(first) = used.first().filter(|_| used.len() > 1).map(place) else { return Ok(false) };
     if used.iter().all(|to| !to.is_partition() && place(to) == first) {
         return Ok(false);
     }
-    used.iter().try_for_each(|to| catalog.check_transactional(to.table())).map(|()| true)
+    used.iter().try_for_each(|to| catalog.directory().check_transactional(to.table())).map(|()| true)
 }
 
 /// Runs one command or script as a transaction over several groups.
@@ -59,7 +60,7 @@ impl Caller {
     /// The context of a workspace over [`CrossGroupRows`].
     pub(super) fn cross_group_context(&self) -> ScriptContext<'_> {
         let Self { database: number, version, speaks_cluster, .. } = *self;
-        let database = Cow::Owned(self.host.catalog.cross_group_database(number));
+        let database = Cow::Owned(self.host.catalog.directory().cross_group_database(number));
         ScriptContext {
             user: Cow::Borrowed(&self.user),
             number,
@@ -147,10 +148,10 @@ impl RoutedTransaction {
         }
         tables.retain(|name| database_number(name).is_none());
         for name in tables {
-            rows.attempt.add_table(&host.catalog.open_anywhere(&name).await?)?;
+            rows.attempt.add_table(&host.catalog.open(&name).await?)?;
         }
         for commands in self.commands.chunk_by(|one, next| one.2 == next.2) {
-            let database = host.catalog.cross_group_database(commands[0].2);
+            let database = host.catalog.directory().cross_group_database(commands[0].2);
             let context = Context { is_cross_group: true, ..Context::new(host, &database) };
             for (command, args, _) in commands {
                 wanted.extend(

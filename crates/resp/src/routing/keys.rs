@@ -26,7 +26,9 @@ pub(crate) fn partitioning(
 ) -> Option<Arc<Partitioned>> {
     if command.family == Family::Table {
         let is_on_keys = command.splitting.is_by_row();
-        return catalog.partitioned_table(std::str::from_utf8(arg(args, 1)).ok().filter(|_| is_on_keys)?);
+        return catalog
+            .directory()
+            .partitioned_table(std::str::from_utf8(arg(args, 1)).ok().filter(|_| is_on_keys)?);
     }
     let is_on_keys = matches!(command.run, Run::Data(_)) || command.run.has_steps();
     catalog.partitioned(database).filter(|_| is_on_keys && !uses_other_database(command, args, database))
@@ -49,7 +51,7 @@ pub(crate) fn slots(catalog: &Catalog, command: &Command, args: Args<'_>) -> Res
     if command.family != Family::Table {
         return Ok(command.key_indexes(args).map(|index| slot(arg(args, index))).collect());
     }
-    let table = catalog.table_anywhere(&String::from_utf8_lossy(arg(args, 1)));
+    let table = catalog.get(&String::from_utf8_lossy(arg(args, 1)));
     let table = table.map_err(|refused| Answer::refused(&refused))?;
     let slot = |word: &[u8]| -> Result<u16, Answer> {
         Ok(match command.splitting {

@@ -99,7 +99,8 @@ impl Host {
 
     /// This node's replica for each call, if it has one.
     fn admit_and_prefetch(&self, calls: &[(CommandCall, u32)]) -> Vec<Option<Arc<Table>>> {
-        let tables: Vec<_> = calls.iter().map(|(call, group)| self.catalog.admit(&call.to, *group)).collect();
+        let tables: Vec<_> =
+            calls.iter().map(|(call, group)| self.catalog.directory().admit(&call.to, *group)).collect();
         if calls.len() > 1 && !self.catalog.has_long_commits() {
             TableVersion::prefetch_across(calls.iter().zip(&tables).filter_map(|((call, _), table)| {
                 let table = table.as_ref().filter(|table| call.only_reads || table.answers_at_once())?;
@@ -220,7 +221,8 @@ fn moved(call: &CommandCall) -> Answer {
 fn has_all_tables(call: &CommandCall, session: &Session, command: &Command, args: Args<'_>) -> bool {
     let catalog = &call.caller.host.catalog;
     tables_to_reach(command, args, session.planned_database()).iter().all(|table| {
-        catalog.remote_group(table).is_none() && catalog.group_of(table) == catalog.group_of(call.to.name())
+        catalog.directory().remote_group(table).is_none()
+            && catalog.directory().group_of(table) == catalog.directory().group_of(call.to.name())
     })
 }
 

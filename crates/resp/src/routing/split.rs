@@ -64,7 +64,9 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
             Ok(false) | Err(_) => {}
         }
     }
-    if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {
+    if let Some((name, of)) =
+        tables.iter().find_map(|name| Some((name, catalog.directory().partitions_of(name)?)))
+    {
         if matches!(command.splitting, Splitting::Transfer | Splitting::TwoDatabases) {
             return Err(ready(TWO_DATABASES));
         }
@@ -78,7 +80,10 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
 /// Checks that unpartitioned tables are all on this node, or all in one group on other nodes.
 fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(), TableError> {
     let Some((first, others)) = tables.split_first() else { return Ok(()) };
-    match others.iter().find(|other| catalog.remote_group(other) != catalog.remote_group(first)) {
+    match others
+        .iter()
+        .find(|other| catalog.directory().remote_group(other) != catalog.directory().remote_group(first))
+    {
         Some(other) => Err(TableError::CrossGroup(other.clone())),
         None => Ok(()),
     }
@@ -220,9 +225,9 @@ impl Splitter<'_> {
     fn on_all_partitions(&self, name: &str, of: &Partitioned) -> Split {
         let Self { caller, command, args } = *self;
         let (catalog, is_table) = (&caller.host.catalog, database_number(name).is_none());
-        let table = catalog.table_as_whole(name).map_err(|cause| refused(&cause))?;
+        let table = catalog.get(name).map_err(|cause| refused(&cause))?;
         if command.splitting == Splitting::Describe {
-            let risk = catalog.risk_of(of);
+            let risk = catalog.directory().risk_of(of);
             return Err(Box::pin(async move {
                 match table.count_rows().await {
                     Ok(count) => Reply::Map(describe_partitioned(&table, count, risk)).into(),
@@ -237,7 +242,7 @@ impl Splitter<'_> {
             return Ok((of.destinations().map(|to| self.call_with(to, [])).collect(), Merge::Sum));
         }
         let Some(search) = search_of(command.splitting, &table, args).filter(|_| is_table) else {
-            return Err(refused(&catalog.absence(name)));
+            return Err(refused(&catalog.directory().absence(name)));
         };
         let request = Request::search(table, search.map_err(ready)?).within(&caller.host.bounds());
         Err(if request.is_quick() {

@@ -47,7 +47,7 @@ impl Site {
 
     /// Forgets a partition or table whose layout has changed. `EXEC` checks all commands against the new one.
     pub(crate) fn forget_outdated(&mut self, catalog: &Catalog) {
-        self.first.take_if(|first| matches!(catalog.locate(first), Location::Outdated));
+        self.first.take_if(|first| matches!(catalog.directory().locate(first), Location::Outdated));
     }
 
     /// Adds a partition or table to the transaction.
@@ -58,7 +58,7 @@ impl Site {
         let first = self.first.get_or_insert_with(|| to.clone());
         // `EXEC` decides about a table that this node does not know yet.
         let is_refused = |to: &Destination| {
-            matches!(catalog.check_transactional(to.table()), Err(TableError::CrossGroup(_)))
+            matches!(catalog.directory().check_transactional(to.table()), Err(TableError::CrossGroup(_)))
         };
         let can_span = || !self.speaks_cluster && !is_refused(first) && !is_refused(to);
         if *first != *to && (first.is_partition() || to.is_partition()) && !can_span() {
@@ -110,14 +110,14 @@ pub(crate) fn destinations(
     }
     let mut used = Vec::new();
     for name in tables_to_reach(command, args, database) {
-        match catalog.partitions_of(&name) {
+        match catalog.directory().partitions_of(&name) {
             None => used.push(Destination::whole(name)),
             // A transfer uses a second database, so it does not matter which of these partitions it needs.
             Some(of) if matches!(command.splitting, Splitting::Transfer | Splitting::Clear) => {
                 used.extend(of.destinations())
             }
             Some(of) => {
-                let table = catalog.table_as_whole(&name).map_err(|refused| Answer::refused(&refused))?;
+                let table = catalog.get(&name).map_err(|refused| Answer::refused(&refused))?;
                 match table.partition_of_search(
                     &of,
                     &search_of(command.splitting, &table, args).ok_or(WHOLE_TABLE)??,
@@ -204,7 +204,7 @@ impl RoutedTransaction {
             (is_cross_group(answer) || answer.outcome() == Outcome::Rejected(Rejected::Locked))
                 && tables.len() > 1
                 && catalog.has_two_phase_commit()
-                && tables.iter().all(|to| catalog.is_transactional(to.table()))
+                && tables.iter().all(|to| catalog.directory().is_transactional(to.table()))
         };
         let reply = replies
             .pop()
@@ -277,7 +277,11 @@ struct Plan {
 /// Checks that the unpartitioned tables of a transaction exist.
 fn check_tables(catalog: &Catalog, used: &BTreeSet<Destination>) -> Result<(), TableError> {
     let missing = |to: &Destination| {
-        catalog.table(to.name()).err().filter(|_| catalog.remote_group(to.name()).is_none())
+        catalog
+            .directory()
+            .replica(to.name())
+            .err()
+            .filter(|_| catalog.directory().remote_group(to.name()).is_none())
     };
     used.iter().filter(|to| !to.is_partition()).find_map(missing).map_or(Ok(()), Err)
 }

@@ -211,7 +211,11 @@ impl Executor<'_> {
     /// Rejects a key from another partition.
     fn check_partition(&mut self, key: &[u8]) -> Result<(), Answer> {
         let Some(partition) = self.partition else { return Ok(()) };
-        let of = self.catalog.whole_of(partition).and_then(|database| self.catalog.partitions_of(database));
+        let of = self
+            .catalog
+            .directory()
+            .whole_of(partition)
+            .and_then(|database| self.catalog.directory().partitions_of(database));
         // The layout may have changed while the script was running.
         let of = of.ok_or_else(|| Answer::refused(&TableError::Transforming(partition.to_owned())))?;
         let is_here = of.names().get(of.of_key(key)).is_some_and(|name| **name == *partition);

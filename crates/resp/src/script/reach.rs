@@ -44,7 +44,7 @@ pub(super) fn check(
             }
         } else if base.reach.is_some() || partitions.is_some() {
             return Err((OTHER_DATABASE, reachable));
-        } else if catalog.remote_group(&name).is_some() {
+        } else if catalog.directory().remote_group(&name).is_some() {
             return Err((Answer::refused(&TableError::CrossGroup(name)), reachable));
         }
     }

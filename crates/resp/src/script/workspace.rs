@@ -112,7 +112,7 @@ impl<'h> Workspace<'h> {
             // This may be a partition, which a lookup by number does not find.
             Cow::Owned(Arc::clone(&self.base.database))
         } else if self.commit.cross_group.is_some() {
-            Cow::Owned(self.host.catalog.cross_group_database(self.selected()))
+            Cow::Owned(self.host.catalog.directory().cross_group_database(self.selected()))
         } else {
             Cow::Owned(self.session().database().clone())
         };
@@ -191,7 +191,7 @@ impl<'h> Workspace<'h> {
             && let Err((refusal, table)) =
                 reach::check(&self.host.catalog, self.base, (command, args), self.selected())
         {
-            match table.as_deref().map(|table| self.host.catalog.check_transactional(table)) {
+            match table.as_deref().map(|table| self.host.catalog.directory().check_transactional(table)) {
                 Some(Ok(())) => self.commit.out_of_reach = self.commit.out_of_reach.take().or(table),
                 None | Some(Err(TableError::CrossGroup(_))) => {}
                 Some(Err(cause)) => {
@@ -377,7 +377,7 @@ impl<'h> Workspace<'h> {
         }
         if let Some(table) = self.commit.out_of_reach.take()
             && self.base.may_cross_groups(self.host)
-            && self.host.catalog.is_transactional(&table)
+            && self.host.catalog.directory().is_transactional(&table)
         {
             return CommitResult::Ready(Err(TableError::CrossGroup(table)));
         }

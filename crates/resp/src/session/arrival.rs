@@ -69,7 +69,7 @@ impl Session {
     fn forward_first_attempt(&self, command: &'static Command, args: Args<'_>) -> Execution {
         let remote = self
             .partition_of(command, args)
-            .filter(|on| self.host.catalog.partition_here(on.name()).is_none());
+            .filter(|on| self.host.catalog.directory().partition_here(on.name()).is_none());
         if let Some(moved) = remote.and_then(|on| self.redirection(&on)) {
             return Execution::Done(moved);
         }

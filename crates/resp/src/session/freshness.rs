@@ -133,7 +133,7 @@ impl Session {
             Some(index) => self.freshness.refusal(index),
             None => {
                 self.freshness.running = Some(TABLE_NAMES);
-                Some(Execution::Behind(Box::pin(self.host.catalog.catch_up_on_tables())))
+                Some(Execution::Behind(Box::pin(self.host.catalog.router().catch_up_on_tables())))
             }
         }
     }

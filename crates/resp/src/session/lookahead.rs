@@ -56,7 +56,7 @@ impl Session {
         for key in
             subjects(pipeline).filter(|next| is_eventual || next.field.is_none()).filter_map(|next| next.key)
         {
-            let replica = self.host.catalog.partition_here(&of.names()[of.of_slot(slot(key))]);
+            let replica = self.host.catalog.directory().partition_here(&of.names()[of.of_slot(slot(key))]);
             rows.extend(replica.map(|replica| (replica, key)));
         }
         TableVersion::prefetch_across(rows.iter().map(|(replica, key)| (&***replica, *key)));

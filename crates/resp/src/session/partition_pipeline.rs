@@ -127,7 +127,7 @@ impl Session {
     /// Starts a command while others are in flight. Returns `None` if it must wait for them.
     pub(super) fn begin_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
         self.in_flight.add_table_of(on.command, on.args);
-        let replica = self.host.catalog.partition_here(on.name());
+        let replica = self.host.catalog.directory().partition_here(on.name());
         if let Some(replica) = &replica
             && on.command.has(flag::WRITE)
             && self.in_flight.may_follow(&on.slots)

@@ -64,7 +64,8 @@ impl Session {
             return Some(self.watch_for_node(args));
         }
         let catalog = &self.host.catalog;
-        let is_remote = catalog.has_remote_tables() && catalog.remote_group(&self.database.name()).is_some();
+        let is_remote =
+            catalog.has_remote_tables() && catalog.directory().remote_group(&self.database.name()).is_some();
         if !is_remote && self.watches.routed.is_none() {
             return None;
         }

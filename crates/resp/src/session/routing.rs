@@ -101,7 +101,7 @@ impl Session {
     }
 
     fn run_on_partition(&mut self, on: &OnPartition<'_>) -> Execution {
-        let Some(replica) = self.host.catalog.partition_here(on.name()) else {
+        let Some(replica) = self.host.catalog.directory().partition_here(on.name()) else {
             return self.redirection(on).map_or_else(|| self.route_first(on), Execution::Done);
         };
         match self.try_replica(on, &replica) {

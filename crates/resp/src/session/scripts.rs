@@ -53,7 +53,7 @@ impl ScriptContext<'_> {
     pub(crate) fn has_lost_replica(&self, host: &Host) -> bool {
         self.tracked.is_none()
             && self.reach.is_none()
-            && host.catalog.remote_group(&self.database.name()).is_some()
+            && host.catalog.directory().remote_group(&self.database.name()).is_some()
     }
 
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {

@@ -142,8 +142,7 @@ impl Session {
 
     /// Looks up a table to subscribe to, wherever its rows are.
     pub(crate) fn subscribable_table(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
-        let whole =
-            std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.table_as_whole(name).ok());
+        let whole = std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.get(name).ok());
         whole.filter(|table| table.is_remote()).map_or_else(|| self.table(name), Ok)
     }
 

@@ -35,7 +35,8 @@ impl Session {
     fn loading(&self, checks_all: bool) -> Option<Answer> {
         let databases = self.host.catalog.databases().map(|(_, table)| table);
         // Remote databases are checked by the nodes that host them.
-        let is_here = |table: &&Arc<Table>| self.host.catalog.remote_group(&table.name()).is_none();
+        let is_here =
+            |table: &&Arc<Table>| self.host.catalog.directory().remote_group(&table.name()).is_none();
         let needed = databases.filter(|table| checks_all || table.id() == self.database.id());
         needed.filter(is_here).find_map(|table| match table.check_open() {
             Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(
@@ -53,7 +54,7 @@ impl Session {
     /// all rows is the way to recover.
     fn damaged(&self, command: &Command) -> Option<Answer> {
         let refused = self.database.check_open().err()?;
-        let is_remote = self.host.catalog.remote_group(&self.database.name()).is_some();
+        let is_remote = self.host.catalog.directory().remote_group(&self.database.name()).is_some();
         let is_allowed = is_remote || matches!(command.name, "flushdb" | "flushall");
         (!is_allowed).then(|| error_reply::from_table_error(&refused))
     }

@@ -72,7 +72,7 @@ impl Session {
         names_tables
             && tables_of(command, args, self.number)
                 .iter()
-                .any(|name| self.host.catalog.is_unknown(&String::from_utf8_lossy(name)))
+                .any(|name| self.host.catalog.directory().is_unknown(&String::from_utf8_lossy(name)))
     }
 }
 

@@ -59,7 +59,10 @@ impl Watches {
             let name = watch.table.name();
             let number = database_number(&name).or_else(|| Some(partition_number(&name)?.0));
             let number = number.ok_or_else(|| Answer::refused(&TableError::CrossGroup(name)))?;
-            catalog.check_transactional(&format!("db{number}")).map_err(|cause| Answer::refused(&cause))?;
+            catalog
+                .directory()
+                .check_transactional(&format!("db{number}"))
+                .map_err(|cause| Answer::refused(&cause))?;
             tokens.insert((number, key.to_vec()), watch.token(*table));
         }
         Ok(tokens)

@@ -30,7 +30,7 @@ impl Host {
         if state.followed.contains(&database) {
             return;
         }
-        let table = self.catalog.table_as_whole(&format!("db{database}"));
+        let table = self.catalog.get(&format!("db{database}"));
         match table.and_then(|table| table.subscribe(Detail::Simple, Some(QUEUE))) {
             Ok(subscription) => {
                 state.followed.insert(database);

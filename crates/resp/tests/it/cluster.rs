@@ -90,13 +90,13 @@ fn a_missing_or_loading_table_is_not_refused_as_a_local_one() {
         check(exec(client, &["T.DELETE missing 1", "SET k new"]), "NOTABLE");
 
         // A starting node does this until it knows which databases are replicated.
-        nodes.iter().for_each(|node| node.catalog().hold_empty_databases());
+        nodes.iter().for_each(|node| node.catalog().write_directory().hold_empty_databases());
         check(exec(client, &["SET k new", "MOVE k 1"]), "LOADING");
         check(client.say("MOVE k 1"), "LOADING");
         let script = "redis.call(ARGV[1],KEYS[1])redis.pcall(ARGV[2],KEYS[1],1)";
         check(client.say(&format!("EVAL {script} 1 k DEL MOVE")), "LOADING");
 
-        nodes.iter().for_each(|node| node.catalog().release_held_databases());
+        nodes.iter().for_each(|node| node.catalog().write_directory().release_held_databases());
         check(client.say("MOVE k 1"), "CROSSSLOT");
         assert_eq!(client.say("GET k"), Reply::bulk("old"));
     });
@@ -112,7 +112,7 @@ fn a_watched_database_that_is_loading_is_not_refused_as_a_local_one() {
                 assert_eq!(client.say(command), Reply::OK, "{command}");
             }
             if is_loading {
-                nodes[2].catalog().hold_empty_databases();
+                nodes[2].catalog().write_directory().hold_empty_databases();
             }
             let reply = exec(client, &["SET k v"]);
             assert!(matches!(&reply, Reply::Error(text) if text.contains(code)), "{code}: {reply:?}");

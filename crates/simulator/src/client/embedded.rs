@@ -30,7 +30,7 @@ impl Program {
     }
 
     pub(crate) fn has_fenced_table(&self) -> bool {
-        self.catalog.tables().iter().any(|table| table.is_write_locked())
+        self.catalog.directory().tables().iter().any(|table| table.is_write_locked())
     }
 
     async fn open(&self, name: &str) -> Result<Arc<Table>, TableError> {
@@ -38,7 +38,7 @@ impl Program {
         if let Some(table) = kept {
             return Ok(table);
         }
-        let table = self.catalog.open_anywhere(name).await?;
+        let table = self.catalog.open(name).await?;
         self.tables.lock().insert(name.to_owned(), table.clone());
         Ok(table)
     }

@@ -62,11 +62,11 @@ async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Fail
 pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<u32> {
     let machine = &cluster.nodes[node].machine;
     let catalog = machine.program.lock().upgrade()?.catalog.clone();
-    let is_unused = |group: &u32| catalog.tables_of_group(*group).is_empty();
+    let is_unused = |group: &u32| catalog.directory().tables_of_group(*group).is_empty();
     machine
         .disk
         .groups()
         .into_iter()
         .find(is_unused)
-        .filter(|_| catalog.format_level() >= Some(FormatLevel::FAILOVER.0))
+        .filter(|_| catalog.router().format_level() >= Some(FormatLevel::FAILOVER.0))
 }

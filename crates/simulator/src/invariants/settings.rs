@@ -80,7 +80,7 @@ async fn read_settings(
     let share = schema.max_entries().map(|bound| bound.div_ceil(u64::from(schema.partitions().unwrap_or(1))));
     let mut partitions = Vec::new();
     for name in table.partitions().map(|of| of.names().to_vec()).unwrap_or_default() {
-        let Some(partition) = catalog.partition_here(&name) else { continue };
+        let Some(partition) = catalog.directory().partition_here(&name) else { continue };
         let own = Schema::clone(&partition.schema());
         let bound = if own.max_entries() == share {
             schema.max_entries()

@@ -26,11 +26,11 @@ pub(super) async fn add_attribute(cluster: &Rc<Cluster>, table: &Table, via: usi
 
 /// Appends an attribute. For a strong table this uses a closure, which runs on this node even without a replica.
 async fn append(catalog: Arc<Catalog>, name: String, number: u64) -> Result<u64, TableError> {
-    let source = Schema::clone(&catalog.open_anywhere(&name).await?.schema());
+    let source = Schema::clone(&catalog.open(&name).await?.schema());
     let schema = source.alter().attribute(format!("added{number}"), AttributeType::Any).build()?;
     let reshape = Reshape::by_name(&source, &schema);
     if source.is_eventual() {
-        return catalog.reshape_table(source, schema, reshape).await;
+        return catalog.admin().reshape_table(source, schema, reshape).await;
     }
-    catalog.transform_from(source, schema, move |record| reshape.apply(record)).await
+    catalog.admin().transform_from(source, schema, move |record| reshape.apply(record)).await
 }

@@ -116,7 +116,7 @@ impl TableClient {
         let (start, attempts) = (timeline::now(), Arc::new(Mutex::new(Vec::new())));
         let seen = attempts.clone();
         let result = self.with_handle(move |catalog, first| async move {
-            let (tables, transfer, seen) = (&[first, catalog.open_anywhere(&other).await?], &transfer, &seen);
+            let (tables, transfer, seen) = (&[first, catalog.open(&other).await?], &transfer, &seen);
             let body = move |transaction: Transaction| async move {
                 for (account, amount) in transfer {
                     transaction

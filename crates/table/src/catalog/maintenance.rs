@@ -1,20 +1,24 @@
 //! Background maintenance: deletes expired rows, follows the system clock, removes dropped subscriptions and
 //! closes overdue snapshots.
 
+mod memory_limit;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use mnemon_derive::ThreadSafe;
 use mnemon_store::{ClockEvent, RetiredRows, Store};
 
-use super::Catalog;
+use crate::directory::{LocalGroup, SharedDirectory};
 use crate::table::Table;
+use memory_limit::MemoryLimit;
 
 /// The maximum interval between expiry checks. It is needed because a group's clock may be adjusted.
 const MAX_CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// When the next rows expire if there are no further writes. Idle tables are not scanned before then.
 #[derive(Default)]
-pub(super) struct NextRemoval {
+struct NextRemoval {
     /// The earliest expiry time, on the local store's clock.
     due_ms: AtomicU64,
     /// The monotonic time at which the tables are checked again even if no row is due.
@@ -33,7 +37,25 @@ impl NextRemoval {
     }
 }
 
-impl Catalog {
+/// The background work on a node's rows.
+#[derive(ThreadSafe)]
+pub struct Maintenance {
+    directory: Arc<SharedDirectory>,
+    local: Arc<LocalGroup>,
+    next_removal: NextRemoval,
+    memory_limit: MemoryLimit,
+}
+
+impl Maintenance {
+    pub(super) fn new(directory: Arc<SharedDirectory>) -> Self {
+        let local = directory.load().local.clone();
+        Self { directory, local, next_removal: NextRemoval::default(), memory_limit: MemoryLimit::default() }
+    }
+
+    fn store(&self) -> &Store {
+        self.local.store()
+    }
+
     /// Runs all maintenance tasks: expiry, clock tracking, and cleanup of subscriptions and snapshots. Call
     /// it about every 100 ms. Returns the number of rows deleted.
     pub fn maintain(&self) -> usize {
@@ -53,7 +75,7 @@ impl Catalog {
             return 0;
         }
         let (mut expired, mut left_ms) = (0, u64::MAX);
-        self.each_table(|table| {
+        self.directory.load().handles().for_each(|table| {
             let own_ms = table.next_removal_in();
             if own_ms == 0 && table.copy().is_open() {
                 expired += table.expire(256);
@@ -66,86 +88,36 @@ impl Catalog {
 
     /// Removes subscriptions whose receivers were dropped, and the sessions of silent callers.
     pub fn end_subscriptions(&self) {
-        self.router.sessions.close_idle();
+        self.local.router.sessions.close_idle();
         if !self.store().has_subscribed() {
             return;
         }
-        self.each_table(|table| {
+        self.directory.load().handles().for_each(|table| {
             if table.copy().is_subscribed() && table.copy().is_open() {
                 table.prune_subscribers();
             }
         });
     }
 
-    /// Bytes that the rows of all tables take in memory. O(tables), and O(shards) for each that was written since the last call.
-    #[must_use]
-    pub fn memory_bytes(&self) -> u64 {
-        let mut bytes = 0;
-        self.each_table(|table| bytes += table.copy().recent_memory() as u64);
-        bytes
-    }
-
-    /// Returns the numbers of rows expired and evicted since startup. O(tables).
-    #[must_use]
-    pub fn removed_rows(&self) -> (u64, u64) {
-        let mut sums = (0, 0);
-        self.each_table(|table| {
-            let (expired, evicted) = table.removed_rows();
-            sums = (sums.0 + expired, sums.1 + evicted);
-        });
-        sums
-    }
-
-    /// Returns the names of the tables and partitions on this node that reject writes because a transform, a
-    /// move or a restore has not finished. O(tables).
-    #[must_use]
-    pub fn write_locked_tables(&self) -> Vec<String> {
-        let mut names = Vec::new();
-        self.each_table(|table| {
-            if table.is_write_locked() && table.copy().is_open() {
-                names.push(table.name());
-            }
-        });
-        // Skip databases that are stored on other nodes: their local handles are always write-locked.
-        names.retain(|name| self.remote_group(name).is_none());
-        names.sort_unstable();
-        names
-    }
-
-    /// Visits each table in arbitrary order. With thousands of tables, sorting would dominate the cost.
-    pub(super) fn each_table(&self, mut look: impl FnMut(&Table)) {
-        self.databases().for_each(|(_, table)| look(table));
-        let tables = self.tables.load_full();
-        tables.values().for_each(|table| look(table));
-    }
-
-    /// How many snapshots are open.
-    #[must_use]
-    pub fn open_snapshots(&self) -> usize {
-        let mut open = 0;
-        self.each_store(|store| open += store.open_snapshots());
-        open
-    }
-
     /// Closes snapshots that are past their deadline, and frees the rows that only they referenced. Returns the
     /// rows of moved tables, which the caller may free gradually.
     pub fn close_snapshots(&self) -> RetiredRows {
-        self.each_store(Store::maintain_snapshots);
-        self.retire_moved()
+        self.directory.load().each_store(Store::maintain_snapshots);
+        self.directory.moved.retire(&self.directory.load())
     }
 
     /// Steps the node's time to the system clock if the two have differed for long enough. Call it right
-    /// after [`Catalog::expire_rows`], with its result: all expired rows must be deleted before time moves
+    /// after [`Self::expire_rows`], with its result: all expired rows must be deleted before time moves
     /// backwards.
     pub fn follow_clock(&self, expired: usize) {
-        for group in self.groups.load().iter() {
+        for group in self.directory.load().groups.iter() {
             // Only the group's leader deletes expired rows. Count the remaining ones only if the time may be
             // about to step backwards.
             let store = group.store();
             let expired = if store.clock_status().is_apart { self.count_due(store) } else { 0 };
             store.follow_clock(Some(expired));
         }
-        let event = self.store().follow_clock((!self.is_loading()).then_some(expired));
+        let event = self.store().follow_clock((!self.local.is_loading()).then_some(expired));
         match event {
             Some(ClockEvent::Apart(ahead_ms)) => tracing::warn!(
                 ahead_s = seconds(ahead_ms),
@@ -166,15 +138,18 @@ impl Catalog {
 
     /// Advances the time of all replicas to that of this node. For tests that have advanced the clocks of all nodes.
     pub fn skip_group_times(&self) {
-        self.groups.load().iter().for_each(|group| group.store().time().skip_to(self.now_ms()));
+        self.directory
+            .load()
+            .groups
+            .iter()
+            .for_each(|group| group.store().time().skip_to(self.store().now_ms()));
     }
-}
 
-impl Catalog {
     /// Counts the shards in a store's tables that have expired rows.
     fn count_due(&self, store: &Store) -> usize {
         let now_ms = store.now_ms();
-        let tables = self.tables().into_iter().filter(|table| std::ptr::eq(table.store(), store));
+        let tables =
+            self.directory.load().tables().into_iter().filter(|table| std::ptr::eq(table.store(), store));
         let due = |table: Arc<Table>| {
             let copy = table.copy();
             (0..copy.shard_count()).filter(|shard| !copy.due(*shard, now_ms, 1).is_empty()).count()
@@ -185,4 +160,10 @@ impl Catalog {
 
 fn seconds(ms: i64) -> f64 {
     ms as f64 / 1e3
+}
+
+impl std::fmt::Debug for Maintenance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Maintenance").finish_non_exhaustive()
+    }
 }

@@ -5,24 +5,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, Op, Replica, Store, StoreError, TableId, TableOp, Unsynced,
+    Applied, Check, Commit, CommitResult, Group, Op, Replica, Store, StoreError, TableId, TableOp, Unsynced,
 };
 
-use super::{Catalog, Tables};
+use super::Catalog;
 use crate::diagnostics::Diagnostics;
+use crate::directory::{Directory, MAIN};
 use crate::error::{TableError, unnamed};
 use crate::table::Table;
 
 /// The tables that a commit may touch, captured when it was submitted.
 struct CommitTables {
     diagnostics: Arc<Diagnostics>,
-    databases: Vec<Arc<Table>>,
-    users: Arc<Tables>,
+    directory: Arc<Directory>,
 }
 
 impl CommitTables {
     fn table(&self, id: TableId) -> Option<&Arc<Table>> {
-        self.databases.iter().chain(self.users.values()).find(|table| table.was_created_for(id))
+        self.directory.handles().find(|table| table.was_created_for(id))
     }
 
     /// Converts a store error to a `TableError`.
@@ -66,14 +66,14 @@ impl Catalog {
         commit: &mut Commit<'_>,
     ) -> CommitResult<Result<Applied, TableError>> {
         let result = self.submit_commit(commit);
-        self.with_table_errors(commit, result)
+        self.with_table_errors(result)
     }
 
     /// Submits the commit to the group that holds its tables, and sets its time to that group's. The node's own
     /// time may be wrong by any amount.
     pub(crate) fn submit_commit(&self, commit: &mut Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         match self.replica_for(commit) {
-            Ok(None) => self.submit_to(&*self.replica, commit),
+            Ok(None) => self.submit_to(&*self.local.replica, commit),
             Ok(Some(group)) => self.submit_to(&*group, commit),
             Err(StoreError::CrossGroup(_)) if clears_tables(commit) && !self.can_clear_atomically(commit) => {
                 self.clear_by_groups(commit)
@@ -84,10 +84,13 @@ impl Catalog {
 
     /// Whether the caller can repeat these clears with two-phase commit. `FLUSHALL` never does.
     fn can_clear_atomically(&self, commit: &Commit<'_>) -> bool {
-        let is_transactional = |table: Arc<Table>| self.is_transactional(&table.name());
+        let is_transactional = |table: Arc<Table>| self.directory().is_transactional(&table.name());
         let is_cleared = |id| commit.ops.iter().any(|op| op.table == id);
         self.has_two_phase_commit()
-            && commit.ops.iter().all(|op| self.table_with_id(op.table).is_some_and(is_transactional))
+            && commit
+                .ops
+                .iter()
+                .all(|op| self.directory().table_with_id(op.table).is_some_and(is_transactional))
             && !self.databases().all(|(_, database)| is_cleared(database.id()))
     }
 
@@ -153,7 +156,6 @@ impl Catalog {
     /// Converts the store errors in a commit's result to `TableError`s.
     pub(crate) fn with_table_errors(
         &self,
-        commit: &Commit<'_>,
         result: CommitResult<Result<Applied, StoreError>>,
     ) -> CommitResult<Result<Applied, TableError>> {
         match result {
@@ -164,7 +166,7 @@ impl Catalog {
                 failed: |cause| Err(cause.into()),
             }),
             CommitResult::Later(answer) => {
-                let commit_tables = self.commit_tables(commit);
+                let commit_tables = self.commit_tables();
                 CommitResult::Later(Box::pin(async move {
                     answer.await.map_err(|error| commit_tables.explain(error))
                 }))
@@ -172,25 +174,16 @@ impl Catalog {
         }
     }
 
-    fn commit_tables(&self, commit: &Commit<'_>) -> CommitTables {
-        let ops = commit.ops.iter().map(|op| op.table);
-        let mut ids: Vec<TableId> = ops.chain(commit.checks.iter().map(|check| check.table())).collect();
-        ids.sort_unstable();
-        ids.dedup();
-        let databases = ids.into_iter().filter_map(|id| self.database_of(id)).cloned().collect();
-        CommitTables { diagnostics: self.diagnostics.clone(), databases, users: self.tables.load_full() }
-    }
-
     /// Converts a store error, naming the table if this catalog has it or it has just moved.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         self.diagnostics.record_error(&error);
         if let StoreError::NoTable(id) = error
-            && let Some(name) = self.name_of_moved(id)
+            && let Some(name) = self.directory.moved.name_of(id)
         {
             return TableError::Transforming(name);
         }
         if let StoreError::WriteLocked(id) = error
-            && let Some((name, _)) = self.places.lock().placeholders.iter().find(|(_, of)| of.id == id)
+            && let Some((name, _)) = self.directory().placeholders().find(|(_, of)| of.id == id)
         {
             return TableError::Transforming(name.clone());
         }
@@ -205,14 +198,17 @@ impl Catalog {
         else {
             return error.into();
         };
-        let found = self.tables().into_iter().find(|table| table.id() == *id);
+        let found = self.directory().tables().into_iter().find(|table| table.id() == *id);
         found.map_or_else(|| error.clone().into(), |table| table.explain(error.clone()))
     }
 
     fn evict_if_over_limit(&self, commit: &Commit<'_>) {
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             let over = self.store().copy(op.table).is_ok_and(|copy| copy.is_over_bounds());
-            if over && let Some(table) = self.tables().into_iter().find(|table| table.id() == op.table) {
+            if over
+                && let Some(table) =
+                    self.directory().tables().into_iter().find(|table| table.id() == op.table)
+            {
                 table.evict_if_over_limit(op.op.key());
             }
         }
@@ -224,7 +220,7 @@ impl Catalog {
         store: &Store,
         commit: &Commit<'_>,
     ) -> Vec<(Arc<Table>, Option<Vec<u8>>)> {
-        let commit_tables = self.commit_tables(commit);
+        let commit_tables = self.commit_tables();
         let written = |table: TableId, key: Option<&[u8]>| {
             let is_bounded = store.copy(table).is_ok_and(|copy| copy.is_bounded());
             let table = commit_tables.table(table).filter(|_| is_bounded)?;
@@ -232,5 +228,123 @@ impl Catalog {
         };
         let writes = commit.ops.iter().filter(|op| !op.op.is_read());
         writes.filter_map(|op| written(op.table, op.op.key())).collect()
+    }
+
+    /// Submits operations as one commit, without retries. Unless one of `checks` fails, all operations are
+    /// applied, each with its own outcome. Operations prepared against a table's schema need a
+    /// [`Check::SchemaEpoch`]. If a repeatedly conflicting transaction is blocking writers of these rows, the
+    /// commit queues behind it.
+    ///
+    /// # Errors
+    /// `Conflict`, `NoTable`, `Transforming`.
+    pub fn submit<'a>(
+        &self,
+        checks: Vec<Check<'a>>,
+        ops: Vec<TableOp<'a>>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let mut commit = Commit { checks, ops, ..Commit::default() };
+        if self.local.retry_queues.has_blocked_rows()
+            && let Ok(group) = self.replica_for(&commit)
+            && let Some(later) =
+                self.local.retry_queues.submit_after(group.as_ref().unwrap_or(&self.local.replica), &commit)
+        {
+            return self.with_table_errors(CommitResult::Later(later));
+        }
+        self.submit_explained(&mut commit)
+    }
+
+    /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
+    /// without submitting if any transaction is blocking writers, because the commit might have to queue
+    /// behind it, or if the commit must claim unique values in other partitions.
+    pub fn submit_in_order<'a>(
+        &self,
+        checks: Vec<Check<'a>>,
+        ops: Vec<TableOp<'a>>,
+    ) -> Option<CommitResult<Result<Applied, TableError>>> {
+        if self.local.retry_queues.has_blocked_rows() {
+            return None;
+        }
+        let mut commit = Commit { checks, ops, ..Commit::default() };
+        let group = self.replica_for(&commit).ok().flatten();
+        let is_transaction =
+            group.is_some_and(|group| self.unique_partition(group.store(), &commit).is_some());
+        (!is_transaction).then(|| self.submit_explained(&mut commit))
+    }
+
+    /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated
+    /// schema. Read the epoch first, then the schemas, and pass it to [`epoch_checks`]. Costs one memory
+    /// load.
+    #[must_use]
+    pub fn schema_epoch(&self) -> u64 {
+        self.store().schema_epoch()
+    }
+
+    /// Returns the group that holds all tables of a commit, or `None` if they are local.
+    ///
+    /// # Errors
+    /// `CrossGroup`, `NoTable`; `WriteLocked` if a table has left this node.
+    pub(crate) fn replica_for(&self, commit: &Commit<'_>) -> Result<Option<Arc<dyn Replica>>, StoreError> {
+        let mut tables = commit.ops.iter().map(|op| op.table).chain(commit.checks.iter().map(Check::table));
+        let Some(shared) = tables.clone().find(|table| table.is_shared()) else { return Ok(None) };
+        let directory = self.directory();
+        let groups = &directory.groups;
+        let has = |group: &Arc<dyn Group>, table| group.store().copy(table).is_ok();
+        let group = groups.iter().find(|group| has(group, shared)).ok_or(StoreError::NoTable(shared))?;
+        // A replica that is being removed may never learn the outcome.
+        if directory.is_leaving_with(shared) {
+            return Err(StoreError::WriteLocked(shared));
+        }
+        // A handle has the ID of its placeholder once its rows have left. Rows written there would be lost.
+        let is_placeholder =
+            |table: &TableId| group.store().copy(*table).is_ok_and(|copy| copy.is_placeholder());
+        if shared.slot() == Some(MAIN)
+            && let Some(placeholder) = tables.clone().find(is_placeholder)
+        {
+            return Err(StoreError::WriteLocked(placeholder));
+        }
+        match tables.find(|table| !has(group, *table)) {
+            // The commit was prepared for a local table whose rows have since moved to the group.
+            Some(other) if self.has_left_this_node(other) => {
+                Err(StoreError::Conflict { table: other, key: None })
+            }
+            // Reject a table of another group here. The group itself rejects a table that was just dropped.
+            Some(other) if !other.is_shared() || groups.iter().any(|group| has(group, other)) => {
+                Err(StoreError::CrossGroup(other))
+            }
+            _ => Ok(self.unique_partition(group.store(), commit).or_else(|| Some(group.clone()))),
+        }
+    }
+
+    fn has_left_this_node(&self, table: TableId) -> bool {
+        let is_database_of_all = || self.database_of(table).is_some_and(|database| database.is_shared());
+        !table.is_shared() && (is_database_of_all() || self.directory.moved.name_of(table).is_some())
+    }
+
+    /// Runs read-only operations atomically on this node's current state. If a transaction is prepared to write their
+    /// rows, they go through the log instead, unless `may_be_stale` is set.
+    ///
+    /// # Errors
+    /// `CrossGroup`, `Loading`, `Damaged`, `NoQuorum`.
+    pub fn read_here(
+        &self,
+        ops: Vec<TableOp<'_>>,
+        may_be_stale: bool,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let mut commit = Commit { ops, ..Commit::default() };
+        let group = match self.replica_for(&commit) {
+            Ok(group) => group,
+            Err(refused) => return CommitResult::Ready(Err(self.explain(refused))),
+        };
+        let replica = group.as_ref().unwrap_or(&self.local.replica);
+        commit.time_ms = replica.store().now_ms();
+        let pending = replica.store().pending.read();
+        let is_locked = !may_be_stale && commit.ops.iter().any(|op| pending.covers(op.table, op.op.key()));
+        let read = (!is_locked).then(|| replica.store().commit(&commit));
+        drop(pending);
+        self.with_table_errors(read.map_or_else(|| replica.commit(&commit), CommitResult::Ready))
+    }
+
+    fn commit_tables(&self) -> CommitTables {
+        CommitTables { diagnostics: self.diagnostics.clone(), directory: Arc::clone(&self.directory()) }
     }
 }

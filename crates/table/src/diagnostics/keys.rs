@@ -7,7 +7,8 @@ use mnemon_store::Row;
 use mnemon_term::{TermRef, json};
 use tokio::time::Instant;
 
-use crate::catalog::{Catalog, partition_number, table_of_partition};
+use crate::catalog::Catalog;
+use crate::directory::{partition_number, table_of_partition};
 use crate::object::objects;
 use crate::table::Table;
 use crate::view::{CurrentView, Span, View as _, Walk};
@@ -132,9 +133,9 @@ impl Catalog {
     /// This node's tables, replicas and partitions, including the partitions of databases.
     #[must_use]
     pub fn replicas_here(&self) -> Vec<Arc<Table>> {
-        let mut tables = self.tables_here();
-        for of in self.all_partitioned().values() {
-            tables.extend(of.names().iter().filter_map(|name| self.partition_here(name)));
+        let mut tables = self.directory().tables_here();
+        for of in self.directory().all_partitioned().values() {
+            tables.extend(of.names().iter().filter_map(|name| self.directory().partition_here(name)));
         }
         tables.sort_by_cached_key(|table| table.name());
         tables.dedup_by_key(|table| table.name());

@@ -9,7 +9,7 @@ use mnemon_term::{Record, RecordRef, Term};
 use crate::error::TableError;
 use crate::object::Object;
 use crate::prepared::Prepared;
-use crate::remote::{RemoteSession, Reply, Request};
+use crate::router::remote::{RemoteSession, Reply, Request};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 

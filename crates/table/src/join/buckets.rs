@@ -1,6 +1,6 @@
 //! A hash index over a list that the caller owns, so that values stay in their encoded records.
 
-use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::hash::{BuildHasher as _, Hash as _, Hasher, RandomState};
 
 use mnemon_term::TermRef;
 

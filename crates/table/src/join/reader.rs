@@ -14,7 +14,7 @@ use crate::error::TableError;
 use crate::object::{Object, first_object, objects};
 use crate::query::{Comparison, MAX_SPANS, Query, Test};
 use crate::record_scan::RecordScan;
-use crate::row_stream::SNAPSHOT_TTL_MS;
+use crate::router::row_stream::SNAPSHOT_TTL_MS;
 use crate::schema::Schema;
 use crate::table::TableVersionRef;
 use crate::transaction::Transaction;

@@ -11,7 +11,7 @@ use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::selection;
 use crate::table_version::TableVersion;
-use crate::view::{CurrentView, View};
+use crate::view::{CurrentView, View as _};
 
 /// Synchronous variants. They do not yield to contended transactions, and multi-row reads use no snapshot.
 impl TableVersion {

@@ -5,7 +5,7 @@ use mnemon_store::{ExpireWhen, Op, Outcome};
 use mnemon_term::Term;
 
 use crate::error::TableError;
-use crate::remote::{Reply, Request};
+use crate::router::remote::{Reply, Request};
 use crate::table_version::TableVersion;
 
 impl TableVersion {

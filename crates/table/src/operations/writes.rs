@@ -7,7 +7,7 @@ use mnemon_term::{Record, RecordRef, Term};
 
 use crate::error::TableError;
 use crate::prepared::Prepared;
-use crate::remote::{Reply, Request, Write};
+use crate::router::remote::{Reply, Request, Write};
 use crate::table_version::TableVersion;
 
 fn put_op<'r>(key: &'r [u8], record: RecordRef<'r>, expiry: Expiry, when: When) -> Op<'r> {

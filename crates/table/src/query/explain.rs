@@ -5,7 +5,7 @@ use mnemon_store::Source;
 use super::Query;
 use super::plan::Route;
 use crate::error::TableError;
-use crate::remote::Read;
+use crate::router::remote::Read;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 

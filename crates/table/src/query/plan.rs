@@ -6,9 +6,10 @@ use std::ops::Bound;
 use mnemon_store::{IndexId, Kind, Source};
 use mnemon_term::Collation;
 
-use crate::query::key_bounds::KeyBounds;
-use crate::query::span::Spans;
-use crate::query::{Comparisons, Condition, MAX_NESTING, Sort};
+use super::comparison::Comparisons;
+use super::key_bounds::KeyBounds;
+use super::span::Spans;
+use super::{Condition, MAX_NESTING, Sort};
 use crate::schema::Schema;
 
 /// The part of a table to search. It contains all matching records and possibly others, so the caller must

@@ -129,7 +129,7 @@ impl Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::NOT_IN_PARTITIONS;
+    use crate::directory::NOT_IN_PARTITIONS;
 
     #[test]
     fn the_outcome_of_an_unsupported_call_does_not_depend_on_its_message() {

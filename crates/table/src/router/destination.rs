@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mnemon_store::TableId;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, PARTITIONS, Partitioned, SLOTS, database_number};
+use crate::directory::{Partitioned, SLOTS};
 use crate::error::TableError;
 use crate::schema::PARTITION;
 use crate::table::Table;
@@ -17,12 +17,12 @@ use crate::table::Table;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Destination {
     name: String,
-    layout: Layout,
+    pub(crate) layout: Layout,
 }
 
 /// The layout that the caller assumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Layout {
+pub(crate) enum Layout {
     Unpartitioned,
     Partition {
         index: u32,
@@ -145,67 +145,6 @@ impl Location {
             (Self::Remote { group }, Self::Remote { group: other }) => group == other,
             (Self::Missing(_), Self::Missing(_)) | (Self::Outdated, Self::Outdated) => true,
             _ => false,
-        }
-    }
-}
-
-impl Catalog {
-    /// The partitioning of a table or database, if it is partitioned.
-    #[must_use]
-    pub fn partitions_of(&self, name: &str) -> Option<Arc<Partitioned>> {
-        database_number(name).map_or_else(|| self.partitioned_table(name), |number| self.partitioned(number))
-    }
-
-    /// Finds the rows of a destination.
-    #[must_use]
-    pub fn locate(&self, to: &Destination) -> Location {
-        // Check the layout last, because the name may have been reused just before the lookup.
-        let mut location = self.locate_name(to);
-        let is_current = match to.layout {
-            Layout::Unpartitioned => self.partitions_of(to.table()).is_none(),
-            Layout::Partition { epoch, .. } => {
-                let Some(of) = self.partitions_of(to.table()) else { return Location::Outdated };
-                if let Location::Here { group: Some(group), .. } = location
-                    && self.router.lacks_lease(&of)
-                {
-                    location = Location::Remote { group };
-                }
-                of.epoch == epoch
-            }
-            Layout::Receiving { placeholder } => self.placeholder_named(&to.name) == Some(placeholder),
-        };
-        if is_current { location } else { Location::Outdated }
-    }
-
-    fn locate_name(&self, to: &Destination) -> Location {
-        match self.remote_group(&to.name) {
-            // This node is applying the entry that merges the partitions.
-            Some(PARTITIONS) => Location::Outdated,
-            Some(group) => Location::Remote { group },
-            None => match self.table(&to.name) {
-                Ok(table) => {
-                    let group = self.group_of(&to.name).or_else(|| self.group_of_id(table.id()));
-                    Location::Here { table: table.newest_handle(), group }
-                }
-                Err(cause) => Location::Missing(cause),
-            },
-        }
-    }
-
-    /// This node's replica of a destination, if it is the one that all nodes choose first.
-    pub(crate) fn first_replica_here(&self, to: &Destination) -> Option<Arc<Table>> {
-        let Location::Here { table, group } = self.locate(to) else { return None };
-        let Some((group, transport)) = group.zip(self.router().transport()) else { return Some(table) };
-        transport.replicas(group).first().is_none_or(|first| *first == transport.own_node()).then_some(table)
-    }
-
-    /// The replica on which to run a call from another node. Returns `None` if this node has no replica, or
-    /// disagrees with the caller about the table's layout or group.
-    #[must_use]
-    pub fn admit(&self, to: &Destination, callers_group: u32) -> Option<Arc<Table>> {
-        match self.locate(to) {
-            Location::Here { table, group } if group == Some(callers_group) => Some(table),
-            _ => None,
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use parking_lot::Mutex;
 
+use super::cluster::Placing;
 use super::deadline::PAUSES;
+use super::remote::{Node, Request, TableCall};
 use super::*;
-use crate::catalog::{Partitioned, Placing};
-use crate::remote::{Node, Request, TableCall};
+use crate::directory::Partitioned;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
@@ -189,7 +190,7 @@ async fn a_stalled_replica_fails_a_forwarded_request_after_its_own_timeout() {
 #[tokio::test]
 async fn a_call_in_a_session_is_sent_only_to_its_holder() {
     let catalog = Catalog::local(Box::new(mnemon_store::SystemClock));
-    let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     let (to, request) = (Destination::whole("t"), Arc::new(Request::Page { session: 1, page: 0 }));
     let (sent, lost) = (Some(Outcome::Unknown), Some(Outcome::Rejected(Rejected::Unavailable)));
     // Without a reply from any node, the router keeps trying until its deadline.

@@ -7,7 +7,7 @@ use mnemon_store::{IndexId, Kind};
 use super::definition::{Definition, bad};
 use super::{Attribute, Consistency, Schema};
 use crate::TableError;
-use crate::catalog::table_of_partition;
+use crate::directory::table_of_partition;
 
 const SEPARATOR: &str = "+";
 

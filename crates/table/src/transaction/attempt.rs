@@ -5,22 +5,22 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use mnemon_store::IndexId;
-use mnemon_store::collection::{Bag, CollectionType};
+use mnemon_store::collection::{Bag, CollectionType as _};
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, Kind, Op, Overlay, Row, Seen, Snapshot, Store, TableId, TableOp, When,
+    Cause, Check, Commit, Expiry, IndexId, Kind, Op, Overlay, Row, Seen, Snapshot, Store, TableId, TableOp,
+    When,
 };
 use mnemon_term::RecordRef;
 use smallvec::SmallVec;
 
+use super::consistent::AttemptView;
+use super::nested::Scopes;
+use super::remote::RemoteAttempt;
+use super::retry_queues::ContestedRow;
+use super::serve::Mark;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
-use crate::transaction::consistent::AttemptView;
-use crate::transaction::nested::Scopes;
-use crate::transaction::remote::RemoteAttempt;
-use crate::transaction::retry_queues::ContestedRow;
-use crate::transaction::serve::Mark;
-use crate::view::View;
+use crate::view::View as _;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {

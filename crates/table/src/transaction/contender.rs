@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use mnemon_store::{Applied, Check, Commit, CommitResult, TableId, TableOp};
 
+use super::cross_group::Contention;
+use super::retry::ROWS_MAX;
+use super::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 use crate::catalog::Catalog;
-use crate::cross_group::Contention;
 use crate::error::TableError;
 use crate::table::Table;
-use crate::transaction::retry::ROWS_MAX;
-use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 
 /// The conflict counts, modulo [`BLOCKING_CYCLE`], at which a contender blocks other writers of its rows.
 const BLOCKING_CONFLICTS: Range<u32> = 2..8;
@@ -98,7 +98,8 @@ impl Contender {
         if self.add_changed_rows() || !closes || self.turn.is_none() {
             // Release the current rows first. This lets waiting writers proceed and preserves the lock order.
             self.turn = None;
-            self.turn = with_timeout(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
+            self.turn =
+                with_timeout(self.longest_attempt, self.catalog.local.retry_queues.take(&self.rows)).await;
         }
         if closes && let Some(turn) = &mut self.turn {
             turn.block_writers_for(self.longest_attempt);
@@ -109,7 +110,7 @@ impl Contender {
     }
 
     fn writes_rows_blocked_by_others(&self, ops: &[TableOp<'_>]) -> bool {
-        let retry_queues = &self.catalog.retry_queues;
+        let retry_queues = &self.catalog.local.retry_queues;
         if !retry_queues.has_blocked_rows() {
             return false;
         }
@@ -121,7 +122,7 @@ impl Contender {
     /// Adds the rows that changed since they were read. Returns whether there were new ones.
     fn add_changed_rows(&mut self) -> bool {
         let tables: BTreeMap<TableId, Arc<Table>> =
-            self.catalog.tables().into_iter().map(|table| (table.id(), table)).collect();
+            self.catalog.directory().tables().into_iter().map(|table| (table.id(), table)).collect();
         let before = self.rows.len();
         for (id, key, version) in std::mem::take(&mut self.reads) {
             let current = |table: &Arc<Table>| table.get(&key).map_or(0, |row| row.read_version());

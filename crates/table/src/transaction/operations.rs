@@ -10,7 +10,7 @@ use crate::object::{Object, objects};
 use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
-use crate::remote::{Read, Reply, Write};
+use crate::router::remote::{Read, Reply, Write};
 use crate::selection;
 use crate::table::Table;
 use crate::table_version::TableVersion;

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use mnemon_store::TableId;
 use mnemon_store::group::EVENTUAL_GROUP;
 
+use super::cross_group::{Coordinator, RowLock};
 use super::retry::Touched;
 use super::retry_queues::ContestedRow;
 use super::serve::{Action, IDLE_LIMIT, Mark};
@@ -19,12 +20,11 @@ use super::sites::Sites;
 use super::{Attempt, Phase, Transaction, address};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
-use crate::cross_group::{Coordinator, RowLock};
 use crate::error::TableError;
-use crate::partitioned::Merge;
 use crate::prepared::Prepared;
-use crate::remote::{Read, Reply, Request};
 use crate::router::Destination;
+use crate::router::partitioned::Merge;
+use crate::router::remote::{Read, Reply, Request};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -163,7 +163,7 @@ impl Transaction {
         sites: &mut Sites,
     ) -> Result<(), TableError> {
         let tables: Option<Vec<_>> =
-            attempt.schemas.iter().map(|noted| catalog.table_with_id(noted.table)).collect();
+            attempt.schemas.iter().map(|noted| catalog.directory().table_with_id(noted.table)).collect();
         let tables = tables.ok_or(TableError::Conflict)?;
         let served = Self::begin(catalog.store(), self.0.read_only, self.0.deadline_ms);
         let session = tables[0].first_version().open_session(served.clone(), IDLE_LIMIT)?;
@@ -186,7 +186,7 @@ impl Transaction {
         names: BTreeSet<&str>,
     ) -> Result<(), TableError> {
         // An attempt that lacks one of the snapshots would only conflict again.
-        let open = |name| catalog.routed_table(name).map_err(|_| TableError::Conflict);
+        let open = |name| catalog.get(name).map_err(|_| TableError::Conflict);
         let tables = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let mut sites = Sites::new(catalog, true, self.0.deadline_ms, 0);
         sites.open_together(&tables).await?;
@@ -242,7 +242,7 @@ impl TableVersion {
     pub(crate) fn is_transactional(&self) -> bool {
         (self.is_remote() || self.id().is_shared())
             && !self.schema().is_eventual()
-            && self.router.placer().is_some()
+            && self.router.cluster().is_some()
     }
 }
 
@@ -275,17 +275,13 @@ impl Attempt {
 }
 
 impl Catalog {
-    /// The handle of a replica on this node.
-    pub(crate) fn table_with_id(&self, id: TableId) -> Option<Arc<Table>> {
-        self.tables().iter().map(Table::newest_handle).find(|table| table.was_created_for(id))
-    }
-
     /// The locks for rows of this node's replicas.
     pub(crate) fn row_locks(&self, rows: &[ContestedRow]) -> Vec<RowLock> {
         let mut names = BTreeMap::new();
         let lock = |(table, key): &ContestedRow| {
-            let name =
-                names.entry(*table).or_insert_with(|| self.table_with_id(*table).map(|table| table.name()));
+            let name = names
+                .entry(*table)
+                .or_insert_with(|| self.directory().table_with_id(*table).map(|table| table.name()));
             Some(RowLock::new(Destination::whole(name.clone()?), key.as_deref()))
         };
         rows.iter().filter(|(table, _)| table.is_shared()).filter_map(lock).collect()

@@ -30,8 +30,10 @@ impl Transaction {
         has_succeeded: bool,
     ) {
         let attempt = self.0.attempt.lock();
-        let local =
-            attempt.schemas.iter().filter_map(|noted| Some(catalog.table_with_id(noted.table)?.name()));
+        let local = attempt
+            .schemas
+            .iter()
+            .filter_map(|noted| Some(catalog.directory().table_with_id(noted.table)?.name()));
         let remote =
             attempt.remote.iter().flat_map(|remote| &remote.locks).map(|row| row.to.table().to_owned());
         let tables = Vec::from_iter(local.chain(remote).collect::<BTreeSet<_>>());

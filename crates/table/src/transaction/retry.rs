@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::Attempt;
+use super::cross_group::{Contention, RowLock};
+use super::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 use crate::catalog::Catalog;
-use crate::cross_group::{Contention, RowLock};
 use crate::error::TableError;
-use crate::transaction::Attempt;
-use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 
 /// Number of conflicts after which a transaction queues for the rows it conflicted on.
 const CONFLICTS_BEFORE_QUEUEING: u32 = 2;
@@ -135,7 +135,7 @@ impl<'c> Retry<'c> {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
         }
         if !self.rows.is_empty() {
-            self.turn = with_timeout(self.left(), self.catalog.retry_queues.take(&self.rows)).await;
+            self.turn = with_timeout(self.left(), self.catalog.local.retry_queues.take(&self.rows)).await;
         }
     }
 
@@ -146,7 +146,7 @@ impl<'c> Retry<'c> {
     /// The rows that the attempt writes and on which other transactions block writers.
     pub(super) fn rows_blocked_for(&self, attempt: &Attempt) -> BTreeSet<ContestedRow> {
         let written = attempt.written();
-        let mut closed = self.catalog.retry_queues.blocked_among(&written);
+        let mut closed = self.catalog.local.retry_queues.blocked_among(&written);
         if self.turn.is_some() {
             closed.retain(|row| !self.rows.contains(row));
         }
@@ -180,7 +180,7 @@ mod tests {
             |key: usize| -> ContestedRow { (table, Some(key.to_le_bytes().to_vec().into_boxed_slice())) };
         let touched =
             || Touched { conflicted_on: Some(row(0)), all: (0..=ROWS_MAX).map(row).collect(), remote: None };
-        let queues = &catalog.retry_queues;
+        let queues = &catalog.local.retry_queues;
         let mut retry = Retry::new(&catalog, 60_000);
         for _ in 0..CONFLICTS_BEFORE_BLOCKING {
             retry.conflicted(touched()).await.unwrap();

@@ -112,7 +112,7 @@ impl Catalog {
             loop {
                 retry.record_conflict(&mut touched)?;
                 let mut tables = retry.contention.tables();
-                tables.retain(|name| self.is_transactional(name));
+                tables.retain(|name| self.directory().is_transactional(name));
                 if tables.is_empty() {
                     // The tables are moving or gone. Without a pause, the retries would block this thread.
                     tokio::time::sleep(TRANSFORMATION_PAUSE).await;
@@ -172,7 +172,7 @@ impl Catalog {
         {
             return open(Submitted::Elsewhere(committed));
         }
-        if self.retry_queues.has_blocked_rows() {
+        if self.local.retry_queues.has_blocked_rows() {
             let closed = retry.rows_blocked_for(&attempt);
             if !closed.is_empty() {
                 return open(Submitted::Closed(closed));

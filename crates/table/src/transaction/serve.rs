@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Transaction;
-use crate::cross_group::with_definitions;
+use super::cross_group::with_definitions;
 use crate::error::TableError;
 use crate::prepared::Prepared;
-use crate::remote::{Read, Reply, Write};
+use crate::router::remote::{Read, Reply, Write};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 

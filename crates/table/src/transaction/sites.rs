@@ -12,14 +12,14 @@ use futures_util::future::{join_all, try_join_all};
 use mnemon_control::FormatLevel;
 use mnemon_store::{Commit, TableId};
 
+use super::cross_group::{Coordinator, RowLock};
 use super::run::TRANSFORMATION_PAUSE;
 use super::serve::{Action, IDLE_LIMIT, Mark, StepSession, TransactionStep};
 use crate::catalog::Catalog;
-use crate::cross_group::{Coordinator, RowLock};
 use crate::error::TableError;
 use crate::prepared::Prepared;
-use crate::remote::{Holder, Node, RemoteSession, Reply, Request};
 use crate::router::Destination;
+use crate::router::remote::{Holder, Node, RemoteSession, Reply, Request};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -77,7 +77,7 @@ impl Sites {
         let (session, sent_marks) =
             (Some(RemoteSession::new(first, holder, session)), self.settings.marks.len());
         self.sites.push(Site {
-            group: self.catalog.group_of_id(first.id()),
+            group: self.catalog.router().group_of_id(first.id()),
             session,
             sent_marks,
             ..Site::default()
@@ -94,7 +94,7 @@ impl Sites {
 
     /// Assigns a destination to a site, and returns the site's position.
     fn bind(&mut self, table: &TableVersion, to: &Destination) -> Result<usize, TableError> {
-        let group = self.catalog.raft_group(to);
+        let group = self.catalog.directory().raft_group(to);
         if table.is_transactional() && group.is_none() {
             return Err(TableError::Transforming(table.name()));
         }
@@ -231,8 +231,10 @@ impl Sites {
         }
         try_join_all(opening).await?;
         self.sites.iter_mut().for_each(|site| site.has_advanced = false);
-        let has_moved =
-            self.homes.iter().any(|(to, site)| self.catalog.raft_group(to) != self.sites[*site].group);
+        let has_moved = self
+            .homes
+            .iter()
+            .any(|(to, site)| self.catalog.directory().raft_group(to) != self.sites[*site].group);
         if locked.unlock().await && !has_moved { Ok(()) } else { Err(TableError::Conflict) }
     }
 
@@ -271,8 +273,10 @@ impl Sites {
             commit.ops.extend(part.ops);
         }
         let mut tables = Vec::new();
-        for name in self.handles.keys().filter(|name| self.catalog.partitioned_table(name).is_some()) {
-            tables.push(self.catalog.table_as_whole(name)?);
+        for name in
+            self.handles.keys().filter(|name| self.catalog.directory().partitioned_table(name).is_some())
+        {
+            tables.push(self.catalog.get(name)?);
         }
         let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog));
         let coordinator = coordinator.claim_unique_values(tables, &mut commit, &mut Vec::new()).await?;

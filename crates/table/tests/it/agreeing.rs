@@ -19,7 +19,7 @@ fn shape(names: &[&str]) -> SchemaBuilder {
 async fn made(schema: SchemaBuilder) -> (Arc<Catalog>, Late, Arc<ManualClock>, Arc<Table>) {
     let clock = Arc::new(ManualClock::at(1_000));
     let (catalog, late) = Late::catalog(Box::new(clock.clone()));
-    let table = catalog.create(schema.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
     (catalog, late, clock, table)
 }
 
@@ -37,7 +37,7 @@ fn now<T>(work: impl Future<Output = T>) -> T {
 
 /// Runs expiry and settles all proposals until no work is left.
 fn settle_maintenance(catalog: &Catalog, late: &Late) {
-    while catalog.maintain() > 0 || late.proposed() > 0 {
+    while catalog.maintenance().maintain() > 0 || late.proposed() > 0 {
         late.settle();
     }
 }
@@ -127,15 +127,15 @@ async fn expired_rows_are_deleted_once_and_counted_when_they_have_gone() {
         table.write(record(key).as_ref()).await.unwrap();
     }
     clock.advance(50);
-    assert_eq!((catalog.expire_rows(), table.size(), table.info().expired), (300, 300, 0));
+    assert_eq!((catalog.maintenance().expire_rows(), table.size(), table.info().expired), (300, 300, 0));
     let proposed = late.proposed();
     let copy = catalog.local_store().copy(table.id()).unwrap();
     assert!(proposed > 0 && proposed <= copy.shard_count(), "{proposed} commits");
     // The deletions are still pending.
-    assert_eq!((catalog.expire_rows(), late.proposed()), (300, proposed));
+    assert_eq!((catalog.maintenance().expire_rows(), late.proposed()), (300, proposed));
     late.settle();
-    assert_eq!((catalog.expire_rows(), table.size(), table.info().expired), (300, 0, 300));
-    assert_eq!((catalog.expire_rows(), late.proposed()), (0, 0));
+    assert_eq!((catalog.maintenance().expire_rows(), table.size(), table.info().expired), (300, 0, 300));
+    assert_eq!((catalog.maintenance().expire_rows(), late.proposed()), (0, 0));
 }
 
 #[tokio::test]
@@ -147,7 +147,7 @@ async fn only_the_leader_expires_and_evicts_rows() {
         table.write(record(key).as_ref()).await.unwrap();
     }
     clock.advance(50);
-    assert_eq!((catalog.maintain(), late.proposed(), table.size()), (0, 0, 150));
+    assert_eq!((catalog.maintenance().maintain(), late.proposed(), table.size()), (0, 0, 150));
     late.set_deletes_expired(true);
     settle_maintenance(&catalog, &late);
     assert_eq!(table.size(), 0);
@@ -158,10 +158,10 @@ async fn an_asynchronous_rejection_names_the_table() {
     type Change = fn(&Catalog);
     let changes: [(Change, TableError); 2] = [
         (
-            |catalog| now(catalog.change_table_access_mode("t", AccessMode::ReadOnly)).unwrap(),
+            |catalog| now(catalog.admin().change_table_access_mode("t", AccessMode::ReadOnly)).unwrap(),
             TableError::ReadOnly("t".to_owned()),
         ),
-        (|catalog| now(catalog.drop_table("t")).unwrap(), TableError::NoTable("t".to_owned())),
+        (|catalog| now(catalog.admin().drop_table("t")).unwrap(), TableError::NoTable("t".to_owned())),
     ];
     for (change, refusal) in changes {
         for way in 0..4 {
@@ -198,7 +198,7 @@ async fn a_cancelled_creation_leaves_no_table() {
     let tables = catalog.local_store().copies().len();
     {
         let schema = Schema::builder("other").index("val").build().unwrap();
-        let creation = pin!(catalog.create(schema));
+        let creation = pin!(catalog.admin().create(schema));
         assert!(creation.poll(&mut Context::from_waker(Waker::noop())).is_pending());
     }
     late.settle();
@@ -221,7 +221,7 @@ async fn a_write_that_was_proposed_before_a_transformation_is_transformed_as_wel
     let (old, new) =
         (shape(&["id", "count"]).build().unwrap(), shape(&["id", "name", "count"]).build().unwrap());
     let reshape = Reshape::by_name(&old, &new);
-    let transformed = catalog.transform_table("t", new, move |record| reshape.apply(record)).await;
+    let transformed = catalog.admin().transform_table("t", new, move |record| reshape.apply(record)).await;
     assert_eq!(transformed, Ok(1));
     write.await.unwrap().unwrap();
     let expected = Record::new(&[Term::Int(1), Term::nil(), Term::Int(7)]).unwrap();

@@ -18,7 +18,7 @@ const BOUND: u64 = 20;
 async fn bounded(kind: Kind) -> (Arc<Catalog>, Arc<Triple>, Arc<Table>) {
     let (catalog, triple) = Triple::catalog(Triple::concurrent, &Arc::new(ManualClock::at(1_000)));
     let schema = Schema::builder("cache").kind(kind).max_entries(BOUND).index("val");
-    let table = catalog.create(schema.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
     (catalog, triple, table)
 }
 

@@ -23,7 +23,7 @@ fn shape(names: &[&str], kind: Kind) -> Schema {
 async fn filled(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(1_000));
     let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
-    let table = catalog.create(shape(&["id", "age", "name"], kind)).await.unwrap();
+    let table = catalog.admin().create(shape(&["id", "age", "name"], kind)).await.unwrap();
     for id in 0..ROWS {
         let record = Record::new([TermRef::from(id), TermRef::from(id % 7), TermRef::from("x")]).unwrap();
         let ttl_ms = (id % 10 == 0).then_some(5_000);
@@ -72,7 +72,7 @@ fn held_at(
         reshape.apply(record)
     };
     let catalog = catalog.clone();
-    let done = tokio::spawn(async move { catalog.transform_table("t", new, change).await });
+    let done = tokio::spawn(async move { catalog.admin().transform_table("t", new, change).await });
     (done, is_reached, go)
 }
 
@@ -81,11 +81,11 @@ async fn a_transformation_reports_progress_and_can_be_cancelled() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let (catalog, table, _) = filled(kind).await;
         let before = seen(&table).await;
-        assert_eq!(catalog.changes(), []);
-        assert_eq!(catalog.cancel_change("t").await, Err(TableError::NoChange("t".to_owned())));
+        assert_eq!(catalog.admin().changes(), []);
+        assert_eq!(catalog.admin().cancel_change("t").await, Err(TableError::NoChange("t".to_owned())));
         let (done, reached, go) = held_at(&catalog, &table, 500);
         reached.recv_timeout(DEADLINE).unwrap();
-        let changes = catalog.changes();
+        let changes = catalog.admin().changes();
         assert_eq!(changes.len(), 1, "{changes:?}");
         let change = &changes[0];
         assert_eq!(
@@ -98,19 +98,19 @@ async fn a_transformation_reports_progress_and_can_be_cancelled() {
         );
         // A second change queues behind the running one, and both are cancelled together.
         let other = catalog.clone();
-        let waiting = tokio::spawn(async move { other.add_table_index("t", "name").await });
-        while catalog.changes().len() < 2 {
+        let waiting = tokio::spawn(async move { other.admin().add_table_index("t", "name").await });
+        while catalog.admin().changes().len() < 2 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(catalog.changes()[1].phase, "waiting for its turn");
+        assert_eq!(catalog.admin().changes()[1].phase, "waiting for its turn");
         let other = catalog.clone();
-        let cancelling = tokio::spawn(async move { other.cancel_change("t").await });
-        while !catalog.changes().iter().all(|change| change.is_cancelled) {
+        let cancelling = tokio::spawn(async move { other.admin().cancel_change("t").await });
+        while !catalog.admin().changes().iter().all(|change| change.is_cancelled) {
             tokio::task::yield_now().await;
         }
         go.send(()).unwrap();
         assert_eq!(cancelling.await.unwrap(), Ok(true));
-        assert_eq!(catalog.changes(), []);
+        assert_eq!(catalog.admin().changes(), []);
         let cancelled = TableError::Cancelled("t".to_owned());
         assert_eq!(done.await.unwrap(), Err(cancelled.clone()));
         assert_eq!(waiting.await.unwrap(), Err(cancelled));
@@ -146,25 +146,25 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
             let (catalog, table) = (catalog.clone(), table.clone());
             tokio::spawn(async move {
                 if is_index {
-                    return catalog.add_table_index("t", "name").await.map(|()| 0);
+                    return catalog.admin().add_table_index("t", "name").await.map(|()| 0);
                 }
                 let new = shape(&["id", "age"], table.kind());
                 let reshape = Reshape::by_name(&table.schema(), &new);
-                catalog.transform_table("t", new, move |record| reshape.apply(record)).await
+                catalog.admin().transform_table("t", new, move |record| reshape.apply(record)).await
             })
         };
         // Wait for a phase and row count that vary with each iteration.
         let wanted = ["computing", "writing", "indexing", "indexing"][turn as usize / 2 % 4];
         let rows = u64::from(turn * 37) % ROWS as u64;
         let is_there = || {
-            let changes = catalog.changes();
+            let changes = catalog.admin().changes();
             changing.is_finished()
                 || changes.first().is_some_and(|change| change.phase == wanted && change.done >= rows)
         };
         while !is_there() {
             tokio::task::yield_now().await;
         }
-        let answer = catalog.cancel_change("t").await;
+        let answer = catalog.admin().cancel_change("t").await;
         let done = changing.await.unwrap();
         match (&answer, &done) {
             (Ok(true), Err(TableError::Cancelled(_))) => {
@@ -188,7 +188,7 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
         }
         // Whatever the outcome, the change can be applied now.
         if is_index && done.is_err() {
-            catalog.add_table_index("t", "name").await.unwrap();
+            catalog.admin().add_table_index("t", "name").await.unwrap();
             assert_eq!(table.index_read("name", &Term::from("x")).await.unwrap().len(), ROWS as usize);
         }
     }
@@ -206,7 +206,7 @@ async fn a_record_that_expires_during_a_transformation_stays_expired() {
     for id in (0..ROWS).step_by(10) {
         assert!(table.read(&Term::Int(id)).await.unwrap().is_none(), "{id} has expired");
     }
-    while catalog.expire_rows() > 0 {}
+    while catalog.maintenance().expire_rows() > 0 {}
     assert_eq!(table.size() as i64, ROWS - ROWS / 10);
 }
 

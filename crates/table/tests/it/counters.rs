@@ -37,7 +37,7 @@ fn count(make: fn(StoreConfig) -> Triple, kind: Kind, increments: u64) {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let (catalog, triple) = Triple::catalog(make, &Arc::new(ManualClock::at(1_000)));
     let schema = Schema::builder("counters").kind(kind).build().unwrap();
-    let table = runtime().block_on(catalog.create(schema)).unwrap();
+    let table = runtime().block_on(catalog.admin().create(schema)).unwrap();
     let runs = AtomicU64::new(0);
     std::thread::scope(|threads| {
         for _ in 0..THREADS {
@@ -80,7 +80,8 @@ fn counters_count_each_update_once() {
     let _alone = CORES.write();
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let (catalog, triple) = Triple::catalog(Triple::concurrent, &Arc::new(ManualClock::at(1_000)));
-    let table = runtime().block_on(catalog.create(Schema::builder("counters").build().unwrap())).unwrap();
+    let table =
+        runtime().block_on(catalog.admin().create(Schema::builder("counters").build().unwrap())).unwrap();
     std::thread::scope(|threads| {
         for _ in 0..THREADS {
             threads.spawn(|| {

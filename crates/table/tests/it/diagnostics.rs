@@ -12,7 +12,7 @@ use mnemon_term::{Record, Term};
 async fn a_conflict_is_traced_and_counted_once_by_its_key() {
     for reads_again in [false, true] {
         let catalog = Catalog::local(Box::new(SystemClock));
-        let table = &catalog.create(Schema::builder("stock").build().unwrap()).await.unwrap();
+        let table = &catalog.admin().create(Schema::builder("stock").build().unwrap()).await.unwrap();
         let (key, is_first) = (&Term::from(7), &AtomicBool::new(true));
         let record = &Record::new([key, key]).unwrap();
         let trace = || catalog.diagnostics.tracer.poll(String::new(), Box::new(|_| true)).unwrap().0;

@@ -77,7 +77,7 @@ async fn left(kind: Kind, read: Read) -> i64 {
     let catalog = mnemon_sim::catalog(Box::new(ManualClock::at(1)));
     let schema = Schema::builder("cache").kind(kind).max_entries(BOUND as u64).index("group");
     let schema = schema.attribute("id", AttributeType::Any).attribute("group", AttributeType::Any);
-    let table = catalog.create(schema.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
     write_hot(&table).await;
     for key in HOT..20 * BOUND {
         table.write(record(key).as_ref()).await.unwrap();
@@ -110,9 +110,9 @@ async fn a_full_scan_does_not_protect_records_from_eviction() {
 async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
-        let table = catalog.create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
         for (bound, size) in [(None, 1_000), (Some(600), 600), (Some(10), 10), (None, 1_000)] {
-            catalog.change_table_bounds("t", bound, None).await.unwrap();
+            catalog.admin().change_table_bounds("t", bound, None).await.unwrap();
             if bound.is_none() {
                 for key in 0..1_000 {
                     table.write(record(key).as_ref()).await.unwrap();
@@ -122,10 +122,10 @@ async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
             assert_eq!(table.size(), size, "{kind:?}, {bound:?}");
         }
         let half = table.info().memory_bytes / 2;
-        catalog.change_table_bounds("t", None, Some(half as u64)).await.unwrap();
+        catalog.admin().change_table_bounds("t", None, Some(half as u64)).await.unwrap();
         table.expire(256);
         assert!((400..600).contains(&table.size()), "{kind:?}: {}", table.size());
-        let refused = catalog.change_table_bounds("t", Some(0), None).await;
+        let refused = catalog.admin().change_table_bounds("t", Some(0), None).await;
         assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
     }
 }

@@ -14,13 +14,13 @@ async fn one_pass_deletes_all_expired_records() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let clock = Arc::new(ManualClock::at(1_000));
         let catalog = Catalog::local(Box::new(clock.clone()));
-        let table = catalog.create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
         for id in 0..10_000 {
             let record = Record::new([TermRef::from(id), TermRef::from("x")]).unwrap();
             table.write_with_ttl(record.as_ref(), 1_000).await.unwrap();
         }
         clock.advance(2_000);
-        assert_eq!((catalog.expire_rows(), table.info().size), (10_000, 0));
+        assert_eq!((catalog.maintenance().expire_rows(), table.info().size), (10_000, 0));
     }
 }
 
@@ -31,12 +31,13 @@ async fn idle_tables_are_not_recounted() {
     let catalog = Catalog::local(Box::new(clock.clone()));
     let record = Record::new([TermRef::from(1), TermRef::from("x")]).unwrap();
     for number in 0..100 {
-        let table = catalog.create(Schema::builder(format!("t{number}")).build().unwrap()).await.unwrap();
+        let table =
+            catalog.admin().create(Schema::builder(format!("t{number}")).build().unwrap()).await.unwrap();
         table.write_with_ttl(record.as_ref(), 60_000).await.unwrap();
     }
     let look = || {
-        catalog.maintain();
-        let rows: usize = catalog.tables().iter().map(|table| table.info().size).sum();
+        catalog.maintenance().maintain();
+        let rows: usize = catalog.directory().tables().iter().map(|table| table.info().size).sum();
         (rows, catalog.memory_bytes())
     };
     let counted = || catalog.local_store().copies().iter().map(|copy| copy.totals_recomputed()).sum::<u64>();
@@ -44,8 +45,8 @@ async fn idle_tables_are_not_recounted() {
     let before = counted();
     assert!(rows == 100 && bytes > 0);
     assert_eq!(((0..10).map(|_| look()).next_back(), counted()), (Some((rows, bytes)), before));
-    catalog.table("t7").unwrap().clear().await.unwrap();
+    catalog.get("t7").unwrap().clear().await.unwrap();
     assert_eq!((look().0, counted()), (rows - 1, before + 1));
     clock.advance(61_000);
-    assert_eq!((catalog.maintain(), look()), (99, (0, 0)));
+    assert_eq!((catalog.maintenance().maintain(), look()), (99, (0, 0)));
 }

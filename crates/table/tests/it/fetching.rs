@@ -22,7 +22,8 @@ async fn pages(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(1_000));
     let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
     let schema = Schema::builder("pages").kind(kind).attribute("url", AttributeType::Any);
-    let table = catalog.create(schema.attribute("body", AttributeType::Any).build().unwrap()).await.unwrap();
+    let table =
+        catalog.admin().create(schema.attribute("body", AttributeType::Any).build().unwrap()).await.unwrap();
     (catalog, table, clock)
 }
 
@@ -76,7 +77,7 @@ async fn a_stale_load_does_not_restore_a_deleted_record() {
                 3 => {
                     table.write_with_ttl(page("new").as_ref(), 10).await.unwrap();
                     clock.advance(10);
-                    assert_eq!(catalog.maintain(), 1);
+                    assert_eq!(catalog.maintenance().maintain(), 1);
                 }
                 _ => {
                     let deletion = catalog.transaction(|tx| {
@@ -115,7 +116,7 @@ async fn a_load_is_kept_although_other_keys_change_and_the_expired_record_is_del
         table.write_with_ttl(page("expired").as_ref(), 10).await.unwrap();
         clock.advance(10);
         let (end, caller) = begin(&table).await;
-        assert_eq!(catalog.maintain(), 1);
+        assert_eq!(catalog.maintenance().maintain(), 1);
         for number in 0..1_000 {
             let other = Record::new(&[Term::Int(number), Term::nil()]).unwrap();
             table.write(other.as_ref()).await.unwrap();

@@ -91,11 +91,11 @@ impl Workload {
             schema.index("group").build().unwrap()
         };
         let tables = [
-            catalog.create(schema("set", Kind::Set)).await.unwrap(),
-            catalog.create(schema("ordered", Kind::OrderedSet)).await.unwrap(),
+            catalog.admin().create(schema("set", Kind::Set)).await.unwrap(),
+            catalog.admin().create(schema("ordered", Kind::OrderedSet)).await.unwrap(),
         ];
         let receipts = Schema::builder("receipts").build().unwrap();
-        let receipts = catalog.create(receipts).await.unwrap();
+        let receipts = catalog.admin().create(receipts).await.unwrap();
         let arena = Self { catalog, tables, receipts, history: History::default() };
         (arena, triple)
     }

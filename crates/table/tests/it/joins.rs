@@ -24,7 +24,7 @@ fn serial(input: usize) -> Expression {
 
 async fn create(catalog: &Catalog, name: &str, kind: Kind, records: Vec<[Term; 3]>) -> Arc<Table> {
     let schema = Schema::builder(name).kind(kind).attributes(parse_attributes(&NAMES.join(",")).unwrap());
-    let table = catalog.create(schema.index("indexed").build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.index("indexed").build().unwrap()).await.unwrap();
     for ([key, indexed, plain], serial) in records.into_iter().zip(0..) {
         table.write(Record::new(&[key, indexed, plain, Term::Int(serial)]).unwrap().as_ref()).await.unwrap();
     }

@@ -7,9 +7,9 @@ use mnemon_table::TableError;
 async fn opening_an_unknown_table_catches_up_with_the_main_group() {
     let (catalog, main) = Lagging::catalog();
     main.create_elsewhere("t");
-    catalog.open_anywhere("t").await.unwrap();
-    assert!(matches!(catalog.open_anywhere("other").await, Err(TableError::NoTable(_))));
+    catalog.open("t").await.unwrap();
+    assert!(matches!(catalog.open("other").await, Err(TableError::NoTable(_))));
     main.lose_quorum();
-    assert!(matches!(catalog.open_anywhere("other").await, Err(TableError::NoQuorum(_))));
-    catalog.open_anywhere("t").await.unwrap();
+    assert!(matches!(catalog.open("other").await, Err(TableError::NoQuorum(_))));
+    catalog.open("t").await.unwrap();
 }

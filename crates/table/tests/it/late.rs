@@ -55,7 +55,7 @@ fn write_during_change(
 ) -> (Result<(), TableError>, Vec<usize>) {
     let pause = Pause::default();
     let catalog = Arc::new(Catalog::local(Box::new(pause.clone())));
-    let table = run(catalog.create(shape(&["id", "count", "name"], kind))).unwrap();
+    let table = run(catalog.admin().create(shape(&["id", "count", "name"], kind))).unwrap();
     run(table.write(record(0).as_ref())).unwrap();
     // The writer pauses when it reads the clock, which an overwrite does only if it reports the old row.
     let _subscription = table.subscribe(Detail::Detailed, None).unwrap();
@@ -77,7 +77,7 @@ fn a_record_that_was_checked_by_the_old_schema_is_not_in_the_transformed_table()
             let (answer, records) = write_during_change(kind, write, move |catalog| {
                 let (old, new) = (shape(&["id", "count", "name"], kind), shape(&["id", "name"], kind));
                 let reshape = Reshape::by_name(&old, &new);
-                run(catalog.transform_table("t", new, move |record| reshape.apply(record))).unwrap();
+                run(catalog.admin().transform_table("t", new, move |record| reshape.apply(record))).unwrap();
             });
             assert_eq!((answer, records), (Err(TableError::Transforming("t".to_owned())), vec![2]), "{name}");
         }
@@ -88,7 +88,7 @@ fn a_record_that_was_checked_by_the_old_schema_is_not_in_the_transformed_table()
 fn a_write_that_was_allowed_is_refused_when_the_table_is_read_only_by_then() {
     for (name, write) in WRITES {
         let (answer, records) = write_during_change(Kind::Set, write, |catalog| {
-            run(catalog.change_table_access_mode("t", AccessMode::ReadOnly)).unwrap();
+            run(catalog.admin().change_table_access_mode("t", AccessMode::ReadOnly)).unwrap();
         });
         assert_eq!((answer, records), (Err(TableError::ReadOnly("t".to_owned())), vec![3]), "{name}");
     }
@@ -98,7 +98,7 @@ fn a_write_that_was_allowed_is_refused_when_the_table_is_read_only_by_then() {
 fn a_write_that_was_allowed_is_refused_when_the_table_is_dropped_by_then() {
     for (name, write) in WRITES {
         let (answer, _) =
-            write_during_change(Kind::Set, write, |catalog| run(catalog.drop_table("t")).unwrap());
+            write_during_change(Kind::Set, write, |catalog| run(catalog.admin().drop_table("t")).unwrap());
         assert_eq!(answer, Err(TableError::NoTable("t".to_owned())), "{name}");
     }
 }
@@ -107,7 +107,7 @@ fn a_write_that_was_allowed_is_refused_when_the_table_is_dropped_by_then() {
 fn a_write_succeeds_when_an_index_is_added_concurrently() {
     for (name, write) in WRITES {
         let (answer, _) = write_during_change(Kind::Set, write, |catalog| {
-            run(catalog.add_table_index("t", "name")).unwrap()
+            run(catalog.admin().add_table_index("t", "name")).unwrap()
         });
         assert_eq!(answer, Ok(()), "{name}");
     }

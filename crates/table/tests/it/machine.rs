@@ -66,7 +66,7 @@ impl Machine {
                 schema = schema.index(ATTRIBUTES[1]);
                 model.indexes.push(1);
             }
-            tables.push(catalog.create(schema.build().unwrap()).await.unwrap());
+            tables.push(catalog.admin().create(schema.build().unwrap()).await.unwrap());
             models.push(model);
         }
         Self {
@@ -119,7 +119,7 @@ impl Machine {
                 self.models.iter_mut().for_each(|model| model.expire(self.now_ms));
             }
             Step::Maintain => {
-                while self.catalog.maintain() > 0 {}
+                while self.catalog.maintenance().maintain() > 0 {}
                 assert!(
                     self.tables
                         .iter()
@@ -178,7 +178,7 @@ impl Machine {
 
     async fn add_index(&mut self, table: usize, attribute: u16) {
         let (name, attribute_name) = (self.tables[table].name(), ATTRIBUTES[usize::from(attribute)]);
-        let added = self.catalog.add_table_index(&name, attribute_name).await;
+        let added = self.catalog.admin().add_table_index(&name, attribute_name).await;
         let indexes = &mut self.models[table].indexes;
         assert_eq!(added.is_ok(), !indexes.contains(&attribute), "{added:?}");
         if added.is_ok() {
@@ -188,7 +188,7 @@ impl Machine {
 
     async fn del_index(&mut self, table: usize, attribute: u16) {
         let (name, attribute_name) = (self.tables[table].name(), ATTRIBUTES[usize::from(attribute)]);
-        let deleted = self.catalog.del_table_index(&name, attribute_name).await;
+        let deleted = self.catalog.admin().del_table_index(&name, attribute_name).await;
         let indexes = &mut self.models[table].indexes;
         assert_eq!(deleted.is_ok(), indexes.contains(&attribute), "{deleted:?}");
         indexes.retain(|other| *other != attribute);

@@ -20,7 +20,7 @@ async fn table(kind: Kind, ttl_ms: Option<u64>) -> (Arc<Catalog>, Arc<Triple>, A
     let time = Arc::new(ManualClock::at(1_000));
     let (catalog, triple) = Triple::catalog(Triple::new, &time);
     let schema = Schema::builder("t").kind(kind).ttl_ms(ttl_ms).build().unwrap();
-    let table = catalog.create(schema).await.unwrap();
+    let table = catalog.admin().create(schema).await.unwrap();
     (catalog, triple, table, time)
 }
 

@@ -122,7 +122,7 @@ async fn table(kind: Kind, is_indexed: bool, records: &[Record]) -> (Catalog, Ar
         schema = schema.attribute(*name, AttributeType::Any);
     }
     let schema = if is_indexed { schema.index(ATTRIBUTES[1]) } else { schema };
-    let table = catalog.create(schema.build().unwrap()).await.unwrap();
+    let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();
     for record in records {
         table.write(record.as_ref()).await.unwrap();
     }

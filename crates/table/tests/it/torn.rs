@@ -27,7 +27,7 @@ fn runtime() -> tokio::runtime::Runtime {
 fn table(kind: Kind, name: &str) -> (Arc<Catalog>, Arc<Triple>, Arc<Table>) {
     let (catalog, triple) = Triple::catalog(Triple::concurrent, &Arc::new(ManualClock::at(1_000)));
     let schema = Schema::builder(name).kind(kind).build().unwrap();
-    let table = runtime().block_on(catalog.create(schema)).unwrap();
+    let table = runtime().block_on(catalog.admin().create(schema)).unwrap();
     (catalog, triple, table)
 }
 
@@ -207,7 +207,7 @@ fn hooked(kind: Kind) -> (Arc<Hook>, Arc<Catalog>, Arc<Table>) {
     let hook = Arc::new(Hook::default());
     let catalog = Arc::new(Catalog::local(Box::new(hook.clone())));
     let schema = Schema::builder("hooked").kind(kind).build().unwrap();
-    let table = runtime().block_on(catalog.create(schema)).unwrap();
+    let table = runtime().block_on(catalog.admin().create(schema)).unwrap();
     (hook, catalog, table)
 }
 

@@ -44,7 +44,7 @@ impl Bank {
         for attribute in ["number", "balance", "branch"] {
             schema = schema.attribute(attribute, AttributeType::Int);
         }
-        let table = catalog.create(schema.index("branch").build().unwrap()).await.unwrap();
+        let table = catalog.admin().create(schema.index("branch").build().unwrap()).await.unwrap();
         for number in 0..ACCOUNTS {
             let branch = (number % BRANCHES) as i64;
             table.write(account(number, BALANCE, branch).as_ref()).await.unwrap();
@@ -162,7 +162,7 @@ fn run(make: fn(StoreConfig) -> Triple, kind: Kind, seed: &Seed) {
             .collect();
         let tender = threads.spawn(|| {
             while !bank.done.load(Ordering::SeqCst) {
-                bank.catalog.maintain();
+                bank.catalog.maintenance().maintain();
                 std::thread::yield_now();
             }
         });

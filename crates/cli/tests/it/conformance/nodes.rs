@@ -116,7 +116,7 @@ impl Nodes {
     /// Selects a node that has a replica of the table or of one of its partitions, or a node that has none.
     pub(super) fn site<'a>(&'a self, table: &'a str, has_replica: bool) -> Site<'a> {
         let creator = &self.nodes[CREATOR];
-        if creator.catalog().table(table).is_ok_and(|table| !table.is_shared()) {
+        if creator.catalog().directory().replica(table).is_ok_and(|table| !table.is_shared()) {
             return Site { nodes: self, table, node: creator, other_node: creator };
         }
         let mut found = None;
@@ -140,13 +140,16 @@ impl Nodes {
         for (index, node) in (0..).zip(&self.nodes) {
             let (catalog, Some(partitions)) = (node.catalog(), partitions(node, table)) else { continue };
             for name in partitions.names() {
-                let (ids, Some(group)) = (replicas.entry(name.clone()).or_default(), catalog.group_of(name))
+                let (ids, Some(group)) =
+                    (replicas.entry(name.clone()).or_default(), catalog.directory().group_of(name))
                 else {
                     continue;
                 };
-                match catalog.eventual_partition(group) {
+                match catalog.directory().eventual_partition(group) {
                     Some(partition) => ids.extend(partition.replicas.iter().map(|of| of.id)),
-                    None => ids.extend(catalog.partition_here(name).map(|_| u64::from(group) << 8 | index)),
+                    None => ids.extend(
+                        catalog.directory().partition_here(name).map(|_| u64::from(group) << 8 | index),
+                    ),
                 }
             }
         }
@@ -163,15 +166,17 @@ impl Nodes {
 fn partitions(node: &Node, table: &str) -> Option<Arc<Partitioned>> {
     match database_number(table) {
         Some(number) => node.catalog().partitioned(number),
-        None => node.catalog().partitioned_table(table),
+        None => node.catalog().directory().partitioned_table(table),
     }
 }
 
 fn has_rows(node: &Node, table: &str) -> bool {
     let catalog = node.catalog();
     match partitions(node, table) {
-        Some(partitions) => partitions.names().iter().any(|name| catalog.partition_here(name).is_some()),
-        None => catalog.remote_group(table).is_none(),
+        Some(partitions) => {
+            partitions.names().iter().any(|name| catalog.directory().partition_here(name).is_some())
+        }
+        None => catalog.directory().remote_group(table).is_none(),
     }
 }
 

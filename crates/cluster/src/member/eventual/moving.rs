@@ -26,7 +26,8 @@ impl GroupController {
         nodes: &[String],
         is_lost: impl Fn(NodeId) -> bool,
     ) -> Result<(), String> {
-        let current = || self.catalog.eventual_partition(group).ok_or("the partition was dropped");
+        let current =
+            || self.catalog.directory().eventual_partition(group).ok_or("the partition was dropped");
         let before = current()?;
         let present = self.replicas_of(&before).into_iter().filter(|replica| !is_lost(replica.node));
         let present: Vec<String> = present.map(|replica| replica.name).collect();
@@ -62,7 +63,11 @@ impl GroupController {
         if partition.replicas.iter().map(|replica| &replica.node).eq(nodes) {
             return Ok(());
         }
-        self.catalog.place_eventual_partition(partition, nodes).await.map_err(|cause| cause.to_string())
+        self.catalog
+            .admin()
+            .place_eventual_partition(partition, nodes)
+            .await
+            .map_err(|cause| cause.to_string())
     }
 
     async fn has_rows(&self, group: u32, replica: &Remote, of: &[Remote]) -> bool {

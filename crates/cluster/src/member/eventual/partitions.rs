@@ -159,22 +159,26 @@ impl GroupController {
 
     /// The nodes of a group that is an eventual partition.
     pub(in crate::member) fn nodes_of_eventual(&self, group: u32) -> Option<Vec<NodeId>> {
-        let partition = self.catalog.eventual_partition(group)?;
+        let partition = self.catalog.directory().eventual_partition(group)?;
         Some(self.replicas_of(&partition).into_iter().map(|replica| replica.node).collect())
     }
 
     /// The ID of the partition's replica assigned to this node, and the other replicas. Both are empty if the
     /// partition was dropped.
     pub(super) fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
-        let mut all =
-            self.catalog.eventual_partition(group).map(|of| self.replicas_of(&of)).unwrap_or_default();
+        let mut all = self
+            .catalog
+            .directory()
+            .eventual_partition(group)
+            .map(|of| self.replicas_of(&of))
+            .unwrap_or_default();
         let own = all.iter().position(|replica| replica.node == self.peers.own());
         (own.map(|place| all.remove(place).id), all)
     }
 
     /// The group and ID of each replica assigned to this node.
     pub(super) fn assigned_replicas(&self) -> impl Iterator<Item = (u32, u64)> {
-        let groups = self.catalog.eventual_partitions().into_iter();
+        let groups = self.catalog.directory().eventual_partitions().into_iter();
         groups.filter_map(|group| Some((group, self.own_and_others(group).0?)))
     }
 
@@ -239,7 +243,7 @@ impl GroupController {
     ) -> Result<(), TableError> {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let Some(replicas) = self.peers.eventual.get() else { return Ok(()) };
-        let partition = self.catalog.eventual_partition(group);
+        let partition = self.catalog.directory().eventual_partition(group);
         let existing = replicas.partitions.lock().get(&(group, id)).cloned();
         let (replica, mut phase) = match (existing, &partition) {
             (Some(own), _) => (own.replica, own.phase),
@@ -267,7 +271,7 @@ impl GroupController {
             && wanted == id
         {
             if phase == Phase::Loading {
-                self.catalog.align_eventual_partition(partition, &*replica);
+                self.catalog.directory().align_eventual_partition(partition, &*replica);
             }
             replication.set_remotes(others.clone());
             let is_away =
@@ -280,7 +284,7 @@ impl GroupController {
                 && others.iter().all(is_settled)
                 && !replicas.has_several_replicas_of(group)
             {
-                self.catalog.serve_eventual_partition(partition, &served);
+                self.catalog.write_directory().serve_eventual_partition(partition, &served);
                 phase = Phase::Serving;
             }
             publish(&others, phase);
@@ -292,7 +296,7 @@ impl GroupController {
             }
         }
         if phase == Phase::Serving {
-            self.catalog.remove_group(&served);
+            self.catalog.write_directory().remove_group(&served);
         }
         publish(&[], Phase::HandingOver);
         drop(replication);

@@ -20,9 +20,9 @@ const REPORT_WITHIN: Duration = Duration::from_secs(1);
 impl GroupController {
     /// The IDs of the replicas that serve, and that have loaded the rows of all replicas that this node can reach.
     pub(in crate::member) async fn loaded_eventual_replicas(&self) -> BTreeSet<u64> {
-        let groups = self.catalog.eventual_partitions().into_iter();
+        let groups = self.catalog.directory().eventual_partitions().into_iter();
         let (reachable, nodes): (BTreeSet<u64>, BTreeSet<u128>) = groups
-            .filter_map(|group| self.catalog.eventual_partition(group))
+            .filter_map(|group| self.catalog.directory().eventual_partition(group))
             .flat_map(|partition| self.replicas_of(&partition))
             .filter(|replica| self.peers.can_reach(replica.node))
             .map(|replica| (replica.id, replica.node.0))
@@ -68,12 +68,12 @@ impl GroupController {
         };
         let partitions = self.assigned_replicas().filter(is_unloaded);
         let mut tables =
-            Vec::from_iter(partitions.flat_map(|(group, _)| self.catalog.tables_of_group(group)));
+            Vec::from_iter(partitions.flat_map(|(group, _)| self.catalog.directory().tables_of_group(group)));
         let is_absent = |(number, node): (&u64, &NodeId)| {
             !replicas.everywhere.has_loaded_from(*number) && !self.peers.can_reach(*node)
         };
         if !members.is_empty() && members.iter().all(is_absent) {
-            tables.extend(self.catalog.tables_of_group(EVENTUAL_GROUP));
+            tables.extend(self.catalog.directory().tables_of_group(EVENTUAL_GROUP));
         }
         tables
     }

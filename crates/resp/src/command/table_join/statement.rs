@@ -40,7 +40,7 @@ pub(crate) fn joined_tables(args: Args<'_>) -> Vec<Vec<u8>> {
 impl Statement {
     pub(super) fn parse(catalog: &Catalog, args: Args<'_>) -> Result<Self, TableError> {
         let first = text(arg(args, 1))?;
-        let join = Join::new(catalog.table_as_whole(first)?);
+        let join = Join::new(catalog.get(first)?);
         let mut this =
             Self { join, names: Vec::new(), reads_snapshot: false, aliases: vec![first.to_owned()] };
         for at in (2..args.len()).step_by(2) {
@@ -68,7 +68,7 @@ impl Statement {
                 return Err(bad(value, &format!("exceeds the limit of {MAX_TABLES} tables in a join")));
             }
             "JOIN" => {
-                self.join.inputs.push(Input::new(catalog.table_as_whole(value)?));
+                self.join.inputs.push(Input::new(catalog.get(value)?));
                 self.aliases.push(value.to_owned());
             }
             "AS" if value.len() <= MAX_ALIAS_BYTES => value.clone_into(&mut self.aliases[last]),

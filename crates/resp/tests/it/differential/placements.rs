@@ -134,8 +134,8 @@ fn wait_for_node(members: &[Member], first: usize, has_replica: bool) -> SocketA
 /// Whether a node has a replica of a database or of one of its partitions. `None` if the database is still local.
 fn replica_state(catalog: &Catalog, database: usize) -> Option<bool> {
     match catalog.partitioned(database) {
-        Some(of) => Some(of.names().iter().any(|name| catalog.partition_here(name).is_some())),
-        None if catalog.remote_group(&format!("db{database}")).is_some() => Some(false),
+        Some(of) => Some(of.names().iter().any(|name| catalog.directory().partition_here(name).is_some())),
+        None if catalog.directory().remote_group(&format!("db{database}")).is_some() => Some(false),
         None => catalog.database(database).is_shared().then_some(true),
     }
 }

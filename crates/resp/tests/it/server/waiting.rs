@@ -150,7 +150,7 @@ async fn a_client_that_times_out_on_a_locked_database_gets_a_null_reply() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
     assert_eq!(client.say("RPUSH q 1"), Reply::Int(1));
-    let load = server.host().catalog().bulk_load_in_place("db0").await.unwrap();
+    let load = server.host().catalog().admin().bulk_load_in_place("db0").await.unwrap();
     assert_eq!(client.say("BLPOP q 0.05"), Reply::NullArray);
     drop(load);
     assert_eq!(client.say("BLPOP q 0"), array(&["q", "1"]));

@@ -12,7 +12,7 @@ fn cache(policy: &str) -> (Node, Client) {
     let node = Node::new();
     let mut client = node.client();
     client.set_up(&[&format!("CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy}")]);
-    node.catalog.maintain();
+    node.catalog.maintenance().maintain();
     (node, client)
 }
 
@@ -38,7 +38,7 @@ fn a_full_cache_keeps_its_hot_keys_during_a_scan() {
 fn hot_keys_survive_in_a_cache_with_about_one_key_per_shard() {
     let (node, mut client) = cache("allkeys-lru");
     client.set_up(&["CONFIG SET maxmemory 12000"]);
-    node.catalog.maintain();
+    node.catalog.maintenance().maintain();
     for batch in 0..100 {
         fill(&mut client, batch * 10..batch * 10 + 10, "");
         assert_eq!(present(&mut client, 0..10), 10, "batch {batch}");
@@ -78,7 +78,7 @@ fn the_largest_database_makes_room_also_after_a_swap() {
     fill(&mut client, 0..10_000, "");
     client.set_up(&["SWAPDB 0 1"]);
     fill(&mut client, 0..1_000, "");
-    node.catalog.maintain();
+    node.catalog.maintenance().maintain();
     assert_eq!(present(&mut client, 0..1_000), 1_000);
     assert!((LIMIT - 1_000..=LIMIT).contains(&node.catalog.memory_bytes()));
 }
@@ -113,7 +113,9 @@ fn race(node: &Node, commands: &[&str], check: impl Fn() + Sync) {
 #[test]
 fn the_first_expiring_keys_of_a_database_never_count_as_unevictable() {
     let (node, _) = cache("volatile-lru");
-    race(&node, &["SET k v EX 100", "FLUSHDB"], || assert_eq!(node.catalog.unevictable_bytes(), 0));
+    race(&node, &["SET k v EX 100", "FLUSHDB"], || {
+        assert_eq!(node.catalog.maintenance().unevictable_bytes(), 0)
+    });
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn a_transaction_or_script_applies_nothing_if_one_of_its_tables_is_loading() {
     ask(&mut client, "DECR debit", "+QUEUED\r\n");
     ask(&mut client, "T.COUNTER accounts 1 n 1", "+QUEUED\r\n");
     // Any table that the node does not have yet counts as loading.
-    second.catalog.expect_groups();
+    second.catalog.write_directory().expect_groups();
     let reply = client.say("EXEC");
     assert!(reply.starts_with("-LOADING"), "{reply}");
     ask(&mut client, "EXISTS debit", ":0\r\n");

@@ -34,7 +34,7 @@ fn changes_are_pushed_in_order_with_their_cause() {
     other.set_up(&["T.WRITE t [1,2]", "T.WRITE t [2,2] TTL 10"]);
     other.say("T.DELETE t 1");
     node.clock.advance(10);
-    node.catalog.maintain();
+    node.catalog.maintenance().maintain();
     other.say("T.CLEAR t");
     let causes: Vec<Vec<String>> = std::iter::from_fn(|| parts(&mut client))
         .map(|parts| parts.into_iter().filter(|part| !part.starts_with(':')).collect())

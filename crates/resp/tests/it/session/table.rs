@@ -264,7 +264,7 @@ fn a_bounded_table_stays_within_its_bound() {
     for number in 0..100 {
         client.set_up(&[&format!("T.WRITE cache [{number},0]")]);
     }
-    assert!(node.catalog.table("cache").unwrap().size() <= 10);
+    assert!(node.catalog.get("cache").unwrap().size() <= 10);
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn a_table_that_is_being_restored_asks_writers_to_try_again_and_answers_readers(
     let node = Node::new();
     let mut client = users(&node);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let bulk_load = runtime.block_on(node.catalog.bulk_load_in_place("users")).unwrap();
+    let bulk_load = runtime.block_on(node.catalog.admin().bulk_load_in_place("users")).unwrap();
     for command in ["T.WRITE users [7,1,2]", "T.COUNTER users 1 age 1", "T.DELETE users 1", "T.CLEAR users"] {
         error(&mut client, command, "TRYAGAIN");
     }

@@ -1,0 +1,94 @@
+//! Changes tables: creates, alters, migrates, repairs, restores and drops them.
+//!
+//! The request path does not use this module. Only the catalog, which owns an [`Admin`], and the dispatcher of requests
+//! from other nodes (`router/remote/serve.rs`) call it.
+
+mod allocator;
+mod alter;
+mod backup;
+mod jobs;
+mod lifecycle;
+mod migration;
+mod repair;
+
+pub use allocator::{GroupAllocator, GroupPlace};
+pub use alter::storage::StorageController;
+pub use backup::bulk_load::BulkLoad;
+pub use backup::cut::{Cut, CutRows, CutTable};
+pub use backup::snapshot::{CatalogSnapshot, Pages, TableSnapshot};
+pub use jobs::changes::TableChange;
+pub use migration::copy_change::CopyChange;
+pub use migration::{LayoutChange, RestoreInto, RowReplacement};
+pub use repair::missing_tables::MissingTable;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use arc_swap::Guard;
+use mnemon_derive::ThreadSafe;
+
+use crate::directory::{Directory, Groups, LocalGroup, SharedDirectory};
+use crate::error::TableError;
+use crate::router::Router;
+use jobs::changes::Changes;
+
+/// Changes the tables of one [`Catalog`](crate::Catalog).
+#[derive(ThreadSafe)]
+pub struct Admin {
+    directory: Arc<SharedDirectory>,
+    local: Arc<LocalGroup>,
+    router: Arc<Router>,
+    /// Serializes schema changes. An async mutex, so that waiting does not block a worker thread.
+    changing: tokio::sync::Mutex<()>,
+    in_progress: Changes,
+    allocator: OnceLock<Weak<dyn GroupAllocator>>,
+    controller: OnceLock<Weak<dyn StorageController>>,
+    own: Weak<Admin>,
+}
+
+impl Admin {
+    pub(crate) fn new(directory: Arc<SharedDirectory>) -> Arc<Self> {
+        let local = directory.load().local.clone();
+        Arc::new_cyclic(|own| Self {
+            directory,
+            router: local.router.clone(),
+            local,
+            changing: tokio::sync::Mutex::new(()),
+            in_progress: Changes::default(),
+            allocator: OnceLock::new(),
+            controller: OnceLock::new(),
+            own: own.clone(),
+        })
+    }
+
+    pub(crate) fn connect(&self, allocator: Weak<dyn GroupAllocator>) {
+        let _ = self.allocator.set(allocator);
+    }
+
+    fn directory(&self) -> Guard<Arc<Directory>> {
+        self.directory.load()
+    }
+
+    fn groups(&self) -> Groups {
+        self.directory().groups.clone()
+    }
+
+    /// A reference for a task that continues if its caller is dropped.
+    fn shared(&self) -> Arc<Self> {
+        self.own.upgrade().expect("an admin exists only in an `Arc`")
+    }
+
+    fn connected_allocator(&self) -> Option<Arc<dyn GroupAllocator>> {
+        self.allocator.get()?.upgrade()
+    }
+
+    /// The allocator, for a change of `table` that needs a cluster.
+    fn allocator(&self, table: &str) -> Result<Arc<dyn GroupAllocator>, TableError> {
+        self.connected_allocator().ok_or_else(|| TableError::needs_cluster(table))
+    }
+}
+
+impl std::fmt::Debug for Admin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}

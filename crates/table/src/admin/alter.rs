@@ -1,0 +1,11 @@
+//! Changes the schema, the indexes and the storage of a table.
+
+pub(super) mod collations;
+pub(super) mod dispatch;
+pub(super) mod goal;
+pub(super) mod indexes;
+pub(super) mod moving;
+pub(super) mod partition_settings;
+pub(super) mod settings;
+pub(super) mod storage;
+pub(super) mod transform;

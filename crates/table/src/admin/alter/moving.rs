@@ -1,0 +1,132 @@
+//! Moves a table's rows to or from disk-only storage, transforms a disk-only table, rebuilds the keys of a local
+//! table, or restores one with a unique index.
+//!
+//! Disk-only rows have a different layout and may not fit in memory. They are therefore copied in batches
+//! into a hidden table, which replaces the old one in a single log entry, so recovery finds one or the other.
+//! Writes are rejected during the copy, and reads continue. Handles and subscriptions switch to the new
+//! table, and the old rows are kept for snapshots that reference them.
+
+use std::sync::Arc;
+
+use mnemon_store::{Row, Scan, SchemaJob};
+use tokio::sync::MutexGuard;
+
+use crate::admin::Admin;
+use crate::admin::backup::bulk_load::BulkLoad;
+use crate::admin::jobs::changes::ChangeGuard;
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::rekeying::Rekeying;
+use crate::schema::{Schema, Storage};
+use crate::table::Table;
+
+/// Transforms a row during a move.
+pub(crate) type RowMapping = Box<dyn Fn(&Row) -> Result<Row, TableError> + Send>;
+
+/// Whether this storage change requires copying the rows.
+pub(super) fn copies_rows(from: Storage, to: Storage) -> bool {
+    from != to && (from == Storage::DiscOnly || to == Storage::DiscOnly)
+}
+
+impl Admin {
+    /// Copies a table's rows into a new table with `schema`, which replaces it. Returns the number of
+    /// records.
+    pub(crate) async fn move_table(
+        &self,
+        changing: MutexGuard<'_, ()>,
+        schema: Schema,
+        mapping: Option<RowMapping>,
+        listed: &ChangeGuard<'_>,
+    ) -> Result<u64, TableError> {
+        let old = self.directory().user_table(schema.name())?.newest_handle();
+        let is_reshaped = mapping.is_some();
+        let mut bulk_load = self.begin_move(changing, schema).await?;
+        listed.begin()?;
+        // Wait for running commits and block further writes.
+        old.set_version(old.next_schema_version(), true).await?;
+        if is_reshaped {
+            bulk_load.table().begin_layout_change(&bulk_load.table().schema());
+        }
+        let job = listed.job();
+        let rows = copy_rows(&old, &mut bulk_load, mapping, job).await?;
+        bulk_load.complete(job).await.map(|()| rows)
+    }
+
+    /// Starts to restore a local table that has a unique index, and returns `None` for any other table. The rows go to
+    /// a hidden successor, so that a duplicate leaves the table unchanged. Writes are rejected until the load ends.
+    ///
+    /// # Errors
+    /// `Loading`, `DiscFull`; `Transforming` if the table's schema is no longer `schema`.
+    pub fn bulk_load_successor<'f>(
+        &'f self,
+        schema: &'f Schema,
+        keeps_rows: bool,
+    ) -> Boxed<'f, Option<BulkLoad<'f>>> {
+        Box::pin(async move {
+            if self.directory().is_replicated(schema.name()) || !schema.has_unique_index() {
+                return Ok(None);
+            }
+            let changing = self.changing.lock().await;
+            let old = self.directory.get(schema.name())?.newest_handle();
+            old.check_schema_is(schema)?;
+            let mut bulk_load = self.begin_move(changing, schema.clone()).await?;
+            old.set_version(old.next_schema_version(), true).await?;
+            if keeps_rows {
+                copy_rows(&old, &mut bulk_load, None, &SchemaJob::default()).await?;
+            }
+            Ok(Some(bulk_load))
+        })
+    }
+}
+
+/// Copies all rows of a table that is locked against writes.
+async fn copy_rows(
+    old: &Arc<Table>,
+    bulk_load: &mut BulkLoad<'_>,
+    mut mapping: Option<RowMapping>,
+    job: &SchemaJob,
+) -> Result<u64, TableError> {
+    let phase = if mapping.is_some() { "transforming" } else { "copying records" };
+    job.enter(phase, old.first_version().size() as u64);
+    let (mut scan, mut count) = (Scan::all(), 0);
+    let mut rekeying = Rekeying::between(&old.schema(), &bulk_load.table().schema());
+    loop {
+        let (source, mut own) = (old.clone(), scan);
+        // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
+        let page = mnemon_platform::spawn_blocking(move || {
+            let source = source.first_version();
+            let page = own.next_page(source.store(), source.copy(), None);
+            let page = page.map_err(|error| TableError::reading(source.name(), error));
+            let rows = page.map(|page| page.map(|page| map_all(page.rows, mapping.as_ref())));
+            (own, mapping, rows)
+        });
+        let page = page.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
+        let rows: Result<_, TableError>;
+        (scan, mapping, rows) = page;
+        let Some(rows) = rows? else { return Ok(count) };
+        let (mut rows, records) = rows?;
+        if let Some(rekeying) = &mut rekeying {
+            rows = rows.iter().map(|row| rekeying.convert(row)).collect::<Result<_, _>>()?;
+        }
+        bulk_load.put(&rows).await?;
+        count += records;
+        job.advance(rows.len() as u64);
+        job.check()?;
+    }
+}
+
+/// Returns the mapped rows and the number of records before mapping, since a transformation may merge
+/// records.
+fn map_all(rows: Vec<Row>, mapping: Option<&RowMapping>) -> Result<(Vec<Row>, u64), TableError> {
+    let count = rows.iter().map(records).sum();
+    let rows = match mapping {
+        Some(mapping) => rows.iter().map(mapping).collect::<Result<_, _>>()?,
+        None => rows,
+    };
+    Ok((rows, count))
+}
+
+/// The number of records in a row.
+pub(in crate::admin) fn records(row: &Row) -> u64 {
+    row.as_collection().map_or(1, |collection| collection.len() as u64)
+}

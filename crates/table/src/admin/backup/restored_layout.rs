@@ -1,0 +1,78 @@
+//! Gives restored tables and databases the layout that they had in their backup, as far as the cluster allows.
+
+use crate::admin::{Admin, LayoutChange};
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::schema::{Consistency, Placement, Schema};
+
+impl Admin {
+    /// Adapts a schema to the nodes that exist. The number of copies is kept if there are enough nodes. Outside a
+    /// cluster, the table becomes local.
+    ///
+    /// # Errors
+    /// `BadSchema`.
+    pub fn fit_layout(&self, schema: &Schema) -> Result<Schema, TableError> {
+        let fitted = schema.alter().version(schema.version());
+        let Some(nodes) = self.router.cluster().map(|allocator| allocator.all_nodes()) else {
+            return fitted
+                .consistency(Consistency::Strong)
+                .unpartitioned()
+                .placement(Placement::Local)
+                .build();
+        };
+        let copies = match (schema.placement(), schema.placement().named_nodes()) {
+            (Placement::Count(copies), _) => usize::from(*copies),
+            (_, Some(names)) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
+            _ => return Ok(schema.clone()),
+        };
+        let copies = u16::try_from(copies.min(nodes.len()).max(1)).unwrap_or(u16::MAX);
+        fitted.placement(Placement::Count(copies)).build()
+    }
+
+    /// Whether a restore should give a database the layout of `schema`. A database always exists, so it counts as
+    /// missing if it is empty and still has the layout that it started with, or the intermediate one that an
+    /// interrupted [`place_database`](Self::place_database) leaves.
+    pub async fn should_place_database(&self, schema: &Schema) -> bool {
+        let Ok(table) =
+            self.directory().check_arrived(schema.name()).and_then(|()| self.directory.get(schema.name()))
+        else {
+            return false;
+        };
+        let Ok(present) = table.with_layout(&table.schema()) else { return false };
+        let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage());
+        let is_intermediate = *present.placement() == Placement::All && schema.partitions().is_none();
+        let is_movable = (is_intermediate || self.local.default_copies() == Some(present.placement()))
+            && present.partitions().is_none()
+            && !present.is_eventual();
+        // Only a local database can become eventual.
+        let is_unplaced = *present.placement() == Placement::Local || is_movable && !schema.is_eventual();
+        is_unplaced
+            && *schema.placement() != Placement::Local
+            && layout(schema) != layout(&present)
+            && table.count_rows().await == Ok(0)
+    }
+
+    /// Gives a database the layout of `schema`.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub fn place_database<'f>(&'f self, schema: &'f Schema) -> Boxed<'f, ()> {
+        if schema.is_eventual() && schema.partitions().is_none() {
+            return self.share_database(schema.name());
+        }
+        let change = LayoutChange {
+            placement: Some(schema.placement().clone()),
+            partitions: schema.partitions(),
+            storage: Some(schema.storage()),
+            is_eventual: schema.is_eventual(),
+            resets_lost: false,
+        };
+        Box::pin(async move {
+            // A local database can go only to nodes that include this one. From there it can move anywhere.
+            if schema.partitions().is_none() && !self.directory().is_replicated(schema.name()) {
+                self.place_table(schema.name(), Placement::All).await?;
+            }
+            self.change_layout(schema.name(), change).await
+        })
+    }
+}

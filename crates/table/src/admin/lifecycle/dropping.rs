@@ -1,0 +1,37 @@
+//! Drops tables that have a placeholder.
+//!
+//! The rows of a strong table are fenced first, so that a node which misses the drop cannot acknowledge writes to
+//! them. The drop is complete once the main group has removed the name. `cleanup.rs` then deletes the rows.
+
+use futures_util::future::try_join_all;
+use mnemon_store::{SchemaChange, StoreError, TableId};
+
+use crate::admin::Admin;
+use crate::error::TableError;
+use crate::router::remote::{FencePurpose, Request};
+use crate::router::row_transfer::random_number;
+
+impl Admin {
+    /// Drops a table that has a placeholder.
+    pub(super) async fn drop_placed(&self, name: &str, placeholder: TableId) -> Result<(), TableError> {
+        let table = self.directory.get(name)?;
+        if table.schema().is_eventual() {
+            match self.groups().main(name)?.change_schema(&SchemaChange::Drop { table: placeholder }).await {
+                Err(StoreError::NoTable(_)) => return Err(TableError::NoTable(name.to_owned())),
+                dropped => dropped?,
+            }
+        } else {
+            // Do not block writes to the available partitions while waiting for one that has no quorum.
+            let remaining =
+                table.destinations().into_iter().filter(|to| !self.directory().has_no_replica(to.name()));
+            let probes = Vec::from_iter(remaining.map(|to| table.ask_at(to, Request::Size)));
+            try_join_all(probes).await.map_err(TableError::before_switch)?;
+            self.request_cancellation(name).await.map_err(TableError::before_switch)?;
+            self.fence(name, random_number(), FencePurpose::Discard).await?.drop_table().await?;
+        }
+        // The leader's cleanup repeats this if it fails.
+        drop(self.drop_leftovers().await);
+        self.groups().wait_for_nodes().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Cleans up after moves and drops: lifts the fences of aborted moves and deletes orphaned tables.
+//!
+//! An orphan is a table in a data group that no placeholder refers to. This node's view of the main group can
+//! be arbitrarily old, so it only suggests work. Every step is confirmed with a quorum of the main group and
+//! proposed with a condition, which makes it harmless if it is delayed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, join_all};
+use mnemon_store::{Fence, Group, GuardedChange, StoreError, TableId};
+
+use crate::admin::Admin;
+use crate::directory::claims;
+use crate::error::TableError;
+
+impl Admin {
+    /// Runs one round of cleanup in the groups that this node leads. Call it several times per second on every
+    /// node of a cluster. A step that fails is retried in the next round.
+    pub fn clean_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let groups = self.groups();
+            let Some(main) = groups.first() else { return };
+            groups.iter().for_each(|group| group.release_abandoned());
+            let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
+            let mut lifts = Vec::new();
+            for group in led() {
+                for (table, fence) in group.fences() {
+                    lifts.push(lift_if_aborted(&**main, &**group, table, fence));
+                }
+            }
+            for cause in join_all(lifts).await.into_iter().filter_map(Result::err) {
+                tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
+            }
+            if self.local.databases().any(|(_, own)| own.has_replaced_rows()) {
+                self.directory.write().clear_replaced_databases();
+            }
+            if main.deletes_expired()
+                && let Err(cause) = self.drop_leftovers().await
+            {
+                tracing::debug!(%cause, "could not drop unused partitions; will retry");
+            }
+            if let Err(cause) = self.repair_partition_settings().await {
+                tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
+            }
+            self.repair_ram_placeholders().await;
+            let mut suspects = BTreeMap::new();
+            if !self.directory().settled_departures().is_empty() {
+                self.directory.write().forget_settled_departures();
+            }
+            for (number, name, table) in self.directory().unreferenced_tables() {
+                let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
+                // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
+                // group does not know may hold the only copy of its rows. So unless the table was moved or
+                // dropped, it is kept until its name is reused in this group.
+                let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
+                if was_moved || self.directory().has_departed(number, &name) {
+                    suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+                }
+            }
+            for (number, (group, names)) in suspects {
+                // Wait for the other nodes, which keep reading the old rows until they have applied the move.
+                self.groups().wait_for_nodes().await;
+                if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
+                    tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
+                }
+            }
+        })
+    }
+
+    /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a
+    /// placeholder that the caller has reserved for a table that it has not created yet.
+    pub(in crate::admin) async fn drop_orphans(
+        &self,
+        (number, group): (u32, &Arc<dyn Group>),
+        names: &[String],
+        own_reservation: Option<TableId>,
+    ) -> Result<(), TableError> {
+        debug_assert!(
+            group.store().copies().iter().all(|copy| copy.id().is_in(number)),
+            "a table is in another group's store"
+        );
+        // A table is created only after its placeholder is reserved. The read of the main group below
+        // therefore sees the placeholder of every table that exists at log position `as_of`. Newer tables are
+        // not dropped.
+        group.read().await?;
+        let as_of = group.position();
+        let find = |name: &String| self.directory().opened_table(number, name);
+        let tables: Vec<_> = names.iter().filter_map(|name| Some((name, find(name)?))).collect();
+        let Some((first, _)) = tables.first() else { return Ok(()) };
+        let main = self.groups().main(first)?;
+        main.read().await?;
+        let claims = claims(main.store(), own_reservation)?;
+        let orphans = tables.into_iter().filter(|(name, _)| !claims.contains(&(number, (*name).clone())));
+        let drops: Vec<_> =
+            orphans.map(|(_, table)| group.change_guarded(GuardedChange::Drop { table, as_of })).collect();
+        for dropped in drops {
+            match dropped.await {
+                Ok(()) | Err(StoreError::NoTable(_)) => {}
+                Err(cause) => return Err(cause.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Lifts the fence on a table's rows if the switch was aborted, that is, if the main group has lifted its own
+/// fence without switching to the new table.
+pub(in crate::admin) async fn lift_if_aborted(
+    main: &dyn Group,
+    group: &dyn Group,
+    table: TableId,
+    fence: Fence,
+) -> Result<(), StoreError> {
+    let Some(placeholder) = fence.placeholder else { return Ok(()) };
+    let is_running = || main.fences().iter().any(|(_, deciding)| deciding.id == fence.id);
+    if is_running() {
+        return Ok(());
+    }
+    main.read().await?;
+    if is_running() || main.store().copy(placeholder).is_err() {
+        return Ok(());
+    }
+    // The main group's log is authoritative: this call fails with `NoTable` if the move has completed.
+    main.change_guarded(GuardedChange::Unfence { table: placeholder, fence: fence.id }).await?;
+    group.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await
+}

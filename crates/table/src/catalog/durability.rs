@@ -1,0 +1,86 @@
+//! Waits for the log, a busy disk or a long commit without blocking a thread.
+
+use std::time::Duration;
+
+use mnemon_store::Synced;
+
+use super::Catalog;
+use crate::error::TableError;
+use crate::table_version::TableVersion;
+
+/// The polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Maximum number of polls, about ten seconds in total.
+const MAX_POLLS: usize = 5_000;
+
+/// Polls until the condition is false, for at most about ten seconds. Must be awaited inside a tokio runtime.
+async fn poll_while(is_so: impl Fn() -> bool) {
+    for _ in 0..MAX_POLLS {
+        if !is_so() {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Catalog {
+    /// Returns a future that waits until the log has space for a commit of `bytes` bytes, or `None` if there
+    /// is enough space now. A caller that commits without awaiting the future blocks its thread instead.
+    #[must_use]
+    pub fn log_room(&self, bytes: usize) -> Option<impl Future<Output = ()> + Send + use<>> {
+        if !self.store().is_log_backlogged(bytes) {
+            return None;
+        }
+        let replica = self.local.replica.clone();
+        Some(poll_while(move || replica.store().is_log_backlogged(bytes)))
+    }
+
+    /// Whether a commit of thousands of operations is running. Costs one memory load.
+    #[must_use]
+    pub fn has_long_commits(&self) -> bool {
+        self.store().has_long_commits()
+    }
+
+    /// Returns the log sync to await before showing the current state to a client. Returns `None` if all
+    /// commits that require a sync are already durable.
+    #[must_use]
+    pub fn unsynced(&self) -> Option<Synced> {
+        self.store().unsynced()
+    }
+
+    /// Makes all commits so far durable, regardless of their tables' durability setting. Blocking.
+    ///
+    /// # Errors
+    /// `Store`: it is unknown which of the commits will survive a restart.
+    pub fn sync(&self, within: Duration) -> Result<(), TableError> {
+        Ok(self.store().sync_log(within)?)
+    }
+
+    /// Whether commits on local disk tables are being written to the log successfully.
+    #[must_use]
+    pub fn is_log_well(&self) -> bool {
+        self.store().is_log_well()
+    }
+
+    /// Waits until all writes to this node's local disk tables are synced.
+    ///
+    /// # Errors
+    /// `DiscFull`, `Store`.
+    pub async fn own_is_synced(&self) -> Result<(), TableError> {
+        self.local.own_is_synced().await
+    }
+}
+
+impl TableVersion {
+    /// Returns a future that waits for the long commits (thousands of operations) that have locked this
+    /// table, or `None` if there are none. A caller that accesses rows without awaiting it blocks its thread
+    /// instead.
+    #[must_use]
+    pub fn after_long_commits(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let copy = self.shared_copy();
+        copy.is_held().then(|| {
+            let copy = copy.clone();
+            poll_while(move || copy.is_held())
+        })
+    }
+}

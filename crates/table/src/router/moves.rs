@@ -1,0 +1,267 @@
+//! Tracks tables that are moving to other nodes or into partitions, and hands the operations that a move
+//! rejects to the router.
+//!
+//! Invariant: a move ends only after the table's handles lead to the new location.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use mnemon_store::{CommitResult, Group, StoreError, TableId};
+use mnemon_term::Term;
+use parking_lot::Mutex;
+
+use super::remote::{Reply, Request};
+use super::{Outcome, Rejected};
+use crate::catalog::Catalog;
+use crate::directory::{MAIN, parent_of};
+use crate::error::TableError;
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+/// The tables that are moving, by name.
+#[derive(Default)]
+pub(crate) struct Moves {
+    names: Mutex<BTreeSet<String>>,
+    /// Whether `names` is non-empty. Checking this first avoids the lock in the common case that no table is
+    /// moving.
+    any: AtomicBool,
+    /// The main replication group, which spans all nodes and decides where each table is stored.
+    main: Mutex<Option<Weak<dyn Group>>>,
+}
+
+impl Moves {
+    pub(crate) fn begin(&self, name: &str) {
+        let mut names = self.names.lock();
+        names.insert(name.to_owned());
+        self.any.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn end(&self, name: &str) {
+        let mut names = self.names.lock();
+        names.remove(name);
+        self.any.store(!names.is_empty(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn set_main(&self, main: &Arc<dyn Group>) {
+        *self.main.lock() = Some(Arc::downgrade(main));
+    }
+
+    /// Waits until this node has applied every table move that the cluster committed before the call.
+    ///
+    /// # Errors
+    /// `NoQuorum`.
+    pub(crate) async fn agreed(&self) -> Result<(), TableError> {
+        let main = self.main.lock().as_ref().and_then(Weak::upgrade);
+        match main {
+            Some(main) => Ok(main.read().await?),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether this placeholder exists in this node's replica of the main group. A placeholder is an empty
+    /// table that identifies the group holding a table's rows.
+    pub(crate) fn has_placeholder(&self, placeholder: TableId) -> bool {
+        let main = self.main.lock().as_ref().and_then(Weak::upgrade);
+        main.is_some_and(|main| main.store().copy(placeholder).is_ok())
+    }
+
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.any.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.has_any() && self.names.lock().contains(name)
+    }
+}
+
+impl Table {
+    /// Waits for a read barrier, and returns the version that has passed it. If the rows move during the wait, the
+    /// barrier is repeated on their new replica, which may lag. Read from the result, because the handle may move
+    /// again. A remote version has no barrier.
+    ///
+    /// # Errors
+    /// Same as [`TableVersion::caught_up`].
+    pub async fn caught_up_version(&self) -> Result<&TableVersion, TableError> {
+        loop {
+            let version: &TableVersion = self;
+            if !version.has_left().await? {
+                return Ok(version);
+            }
+        }
+    }
+}
+
+impl TableVersion {
+    /// Whether the table is moving, or has moved since this handle was looked up.
+    fn is_moving(&self) -> bool {
+        self.router.moves.has(&self.name()) || self.has_gone_on()
+    }
+
+    /// Whether an operation was refused, without effect, because the table is moving or has moved. Such an
+    /// operation can be retried.
+    pub async fn is_refused_by_move(&self, refused: &TableError) -> bool {
+        let Outcome::Rejected(rejected) = Outcome::of(refused) else { return false };
+        if self.is_moving() {
+            return true;
+        }
+        // The table's own replication group may already have write-locked it for a move, while this node has
+        // not yet applied the main group's entry for that move.
+        let may_lag = rejected == Rejected::Locked && self.id().is_shared() && !self.schema().is_eventual();
+        may_lag && self.router.moves.agreed().await.is_ok() && self.is_moving()
+    }
+
+    /// Whether this version has been superseded by a move.
+    pub(crate) fn has_gone_on(&self) -> bool {
+        !std::ptr::eq::<Self>(&**self.owner(), self)
+    }
+
+    /// Waits until this node's replica has caught up with its group, then returns whether the table is
+    /// replicated and has moved.
+    ///
+    /// # Errors
+    /// Same as `caught_up`.
+    #[inline]
+    pub(crate) async fn has_left(&self) -> Result<bool, TableError> {
+        self.caught_up().await?;
+        Ok(self.needs_barrier() && self.has_gone_on())
+    }
+
+    /// Like `has_left`, before a read of a key or, without one, of any key. Also waits for its prepared writers.
+    #[inline]
+    pub(crate) async fn has_left_before_read(&self, key: Option<&Term>) -> Result<bool, TableError> {
+        self.caught_up().await?;
+        self.await_writers(key).await?;
+        Ok(self.needs_barrier() && self.has_gone_on())
+    }
+
+    /// Returns `answer`, unless a move rejected the operation, in which case the router retries it.
+    pub(crate) async fn follow<T>(
+        &self,
+        answer: Result<T, TableError>,
+        request: impl FnOnce() -> Result<Request, TableError>,
+        read: fn(Reply) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        match answer {
+            Err(refused) if Box::pin(self.is_refused_by_move(&refused)).await => {
+                read(self.ask(request()?).await?)
+            }
+            answer => answer,
+        }
+    }
+
+    /// Whether these are the former rows of a database, or of a partition whose table has switched to another layout.
+    /// Such handles are not redirected.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        if self.is_numbered() {
+            return self.is_dropped();
+        }
+        let is_outside = |catalog: Arc<Catalog>| catalog.directory().is_outside_layout(&self.name());
+        self.may_have_moved()
+            && parent_of(&self.name()).is_some()
+            && (self.is_dropped() || self.router.catalog().is_some_and(is_outside))
+    }
+}
+
+impl TableVersion {
+    /// Whether the store still has these rows under this version's ID.
+    pub(crate) fn is_in_store(&self) -> bool {
+        self.store().copy(self.id()).is_ok_and(|copy| Arc::ptr_eq(&copy, self.shared_copy()))
+    }
+
+    /// Read barrier: waits until this node's replica has every write acknowledged on any node before the
+    /// call. Returns immediately for a local or remote table.
+    ///
+    /// # Errors
+    /// `NoQuorum`; `Store` if this node's replica has closed.
+    #[inline]
+    pub async fn caught_up(&self) -> Result<(), TableError> {
+        if self.needs_barrier() { self.ask_group().await } else { Ok(()) }
+    }
+
+    /// Whether other nodes may have acknowledged writes to this table.
+    #[inline]
+    pub(crate) fn needs_barrier(&self) -> bool {
+        self.id().is_shared() || self.is_write_locked() && self.is_given_up()
+    }
+
+    #[cold]
+    async fn ask_group(&self) -> Result<(), TableError> {
+        if self.is_remote() {
+            return Ok(());
+        }
+        if self.router.moves.has(&self.name()) {
+            // Other nodes may already be writing to the new location.
+            self.router.moves.agreed().await?;
+        }
+        match self.replica().read().await {
+            // The replica was removed during the wait. The caller finds the handle redirected.
+            Err(StoreError::Closed) if self.has_gone_on() => return Ok(()),
+            caught_up => caught_up.map_err(|refused| self.explain(refused))?,
+        }
+        if self.may_have_moved() {
+            self.router.moves.agreed().await?;
+        }
+        if self.is_superseded() { Err(TableError::Transforming(self.name())) } else { Ok(()) }
+    }
+
+    /// Whether the rows may have been copied to another group that now accepts writes. Only the main group
+    /// knows for certain; the table's own group sees only the write lock that starts a move.
+    #[must_use]
+    pub fn may_have_moved(&self) -> bool {
+        self.copy().is_write_locked() && self.id().slot().is_some_and(|group| group != MAIN)
+    }
+
+    /// Like `caught_up`, but completes synchronously if no other node has to be contacted.
+    ///
+    /// # Errors
+    /// Same as `caught_up`.
+    pub fn catch_up(&self) -> CommitResult<Result<(), TableError>> {
+        if self.may_have_moved() {
+            let current = self.kept();
+            return CommitResult::Later(Box::pin(async move { current.ask_group().await }));
+        }
+        match self.replica().read() {
+            CommitResult::Later(answer) => {
+                let current = self.kept();
+                CommitResult::Later(Box::pin(async move {
+                    answer.await.map_err(|refused| current.explain(refused))
+                }))
+            }
+            other => {
+                CommitResult::Ready(other.ready().unwrap_or(Ok(())).map_err(|refused| self.explain(refused)))
+            }
+        }
+    }
+}
+
+impl Table {
+    /// Whether one commit can span both tables.
+    pub(crate) fn is_in_same_group(&self, other: &Self) -> bool {
+        std::ptr::eq(self.store(), other.store())
+    }
+
+    /// Whether the table is replicated.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.id().is_shared()
+    }
+
+    /// Rejects an operation that only local tables support if the table is replicated.
+    ///
+    /// # Errors
+    /// `Unsupported`.
+    pub(crate) fn check_local(&self, cause: &'static str) -> Result<(), TableError> {
+        if self.id().is_shared() {
+            Err(TableError::Unsupported { table: self.name(), cause })
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,26 @@
+//! Transactions over several replication groups. `docs/internals/transactions.md` describes the protocol.
+//!
+//! The node that runs a transaction is its coordinator, and stores nothing. If it fails, the groups' leaders finish its
+//! transactions (`recovery.rs`).
+
+mod attempt;
+mod call;
+mod contention;
+mod coordinator;
+mod read_states;
+mod readers;
+mod recovery;
+mod rows;
+mod tracking;
+mod unique_partition;
+mod validation;
+
+pub use attempt::{CrossGroupAttempt, Effects};
+pub use contention::Contention;
+pub(crate) use contention::RowLock;
+pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
+pub(crate) use read_states::ReadState;
+pub use rows::Extent;
+pub use tracking::TrackedMessage;
+pub(crate) use unique_partition::UniquePartition;
+pub use validation::WatchedKey;

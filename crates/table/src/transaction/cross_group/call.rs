@@ -1,0 +1,241 @@
+//! The router's call for a request to a group as a whole. Locks and decisions stay in their group if a table moves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, TryFutureExt as _, select_ok};
+use mnemon_store::receipts::RequestId;
+use mnemon_store::two_phase::{Claim, Step, TransactionId};
+use mnemon_store::{Group, StoreError};
+use serde::{Deserialize, Serialize};
+
+use super::contention::RowLock;
+use super::rows::{FoundRows, WantedRows};
+use super::validation::ReadSet;
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::router::remote::{RemoteError, undecodable};
+use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
+use crate::table::Table;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    Step(Step),
+    /// A [`Step::Lock`] whose table IDs the replica fills in.
+    Lock(TransactionId, Vec<RowLock>),
+    Read(Vec<WantedRows>),
+    Validate(ReadSet),
+    /// Withdraws a request, and returns `true` if it has a receipt.
+    Receipt(RequestId),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Reply {
+    Flag(bool),
+    Rows(Vec<FoundRows>),
+    /// The request was not applied, unless it was sent longer ago than this.
+    NoReceiptWithin(Duration),
+}
+
+/// The error comes with the name of its table.
+type WireReply = Result<Reply, (RemoteError, String)>;
+
+impl Request {
+    fn destinations(&self) -> Vec<&Destination> {
+        match self {
+            Self::Lock(_, rows) => rows.iter().map(|row| &row.to).collect(),
+            Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
+            Self::Step(_) | Self::Validate(_) | Self::Receipt(_) => Vec::new(),
+        }
+    }
+}
+
+impl Catalog {
+    /// Runs a request on a replica of a group, preferably this node's.
+    pub(super) fn ask_group(&self, group: u32, request: Request) -> Boxed<'_, Reply> {
+        Box::pin(async move {
+            match self.run_in_group(group, &request).await {
+                None | Some(Err(TableError::Store(StoreError::Closed) | TableError::Loading { .. })) => {}
+                Some(reply) => return reply,
+            }
+            let to =
+                request.destinations().first().map_or_else(|| Destination::whole(""), |to| (*to).clone());
+            self.router.call(GroupCall { catalog: self, group, to, request }).await?.1
+        })
+    }
+
+    /// Appends a step to a group's log, and returns its result.
+    pub(super) async fn step(&self, group: u32, step: Step) -> Result<bool, TableError> {
+        match self.ask_group(group, Request::Step(step)).await? {
+            Reply::Flag(flag) => Ok(flag),
+            _ => Err(undecodable()),
+        }
+    }
+
+    /// Like `step`, for a step that is safe to repeat. Without a local replica, it asks all others at once, because a
+    /// request to a silent node fails only when the link times out.
+    pub(super) fn step_on_any_replica(&self, group: u32, step: Step) -> Boxed<'_, bool> {
+        let cluster = self.router.cluster().filter(|cluster| cluster.replica(group).is_none());
+        let nodes = cluster.map(|cluster| cluster.nodes(group)).unwrap_or_default();
+        let mut asked: Vec<Boxed<'_, bool>> = Vec::new();
+        for (name, peer) in self.router.other_members() {
+            let Some(peer) = peer.filter(|_| nodes.contains(&name)) else { continue };
+            let request = Request::Step(step.clone());
+            asked.push(GroupCall { catalog: self, group, to: Destination::whole(""), request }.step_on(peer));
+        }
+        // This call uses the local replica, or follows a group that is moving.
+        asked.push(Box::pin(self.step(group, step)));
+        Box::pin(select_ok(asked).map_ok(|(flag, _)| flag))
+    }
+
+    /// Runs a request from the coordinator of a transaction, and returns the encoded reply. Returns `None`, without
+    /// any effect, if this node has no replica.
+    pub fn serve_group<'f>(&'f self, request: &'f [u8], max_bytes: usize) -> BoxFuture<'f, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let (group, request) = postcard::from_bytes(request).ok()?;
+            let reply = self.router.limit_wait(self.run_in_group(group, &request)).await;
+            let encoded = encode(reply.unwrap_or_else(|stalled| Some(Err(stalled)))?);
+            Some(match encoded.len() {
+                bytes if bytes > max_bytes => {
+                    encode(Err(StoreError::TooLarge { bytes, limit: max_bytes }.into()))
+                }
+                _ => encoded,
+            })
+        })
+    }
+
+    /// Returns `None` if this node has no replica, or disagrees about the location of a table.
+    async fn run_in_group(&self, number: u32, request: &Request) -> Option<Result<Reply, TableError>> {
+        let group = self.router.cluster()?.replica(number)?;
+        let tables: Option<Vec<_>> =
+            request.destinations().into_iter().map(|to| self.directory().admit(to, number)).collect();
+        Some(run(&*group, tables?, request).await.map_err(|cause| self.explain_step(cause)))
+    }
+
+    pub(super) fn explain_step(&self, cause: StoreError) -> TableError {
+        match cause {
+            // The transaction was aborted, or the next attempt finds out what has happened to the table.
+            StoreError::Cancelled | StoreError::NoTable(_) | StoreError::NoIndex { .. } => {
+                TableError::Conflict
+            }
+            StoreError::WriteLocked(table) => self
+                .directory()
+                .table_with_id(table)
+                .map_or(TableError::Conflict, |table| TableError::Transforming(table.name())),
+            cause => self.explain(cause),
+        }
+    }
+}
+
+async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> Result<Reply, StoreError> {
+    match request {
+        Request::Step(step) => group.transact(step.clone()).await.map(Reply::Flag),
+        Request::Lock(id, rows) => {
+            let claims = rows.iter().zip(&tables).map(|(row, table)| Claim {
+                table: table.first_version().id(),
+                key: row.key.clone(),
+                is_exclusive: row.is_exclusive,
+                is_value: row.is_value,
+            });
+            group.transact(Step::Lock(*id, claims.collect())).await.map(Reply::Flag)
+        }
+        Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
+        Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
+        Request::Receipt(id) => {
+            group.transact(Step::Inquire(id.message)).await?;
+            Ok(group.store().receipts.find(*id).map_or_else(Reply::NoReceiptWithin, |_| Reply::Flag(true)))
+        }
+    }
+}
+
+fn encode(reply: Result<Reply, TableError>) -> Vec<u8> {
+    let reply: WireReply = reply.map_err(|mut error| {
+        let table = error.table_mut().cloned().unwrap_or_default();
+        (error.into(), table)
+    });
+    // The caller treats an empty reply as an unknown outcome.
+    postcard::to_stdvec(&reply).unwrap_or_default()
+}
+
+struct GroupCall<'c> {
+    catalog: &'c Catalog,
+    group: u32,
+    /// Names a table in error messages.
+    to: Destination,
+    request: Request,
+}
+
+impl<'c> GroupCall<'c> {
+    fn step_on(self, peer: Peer) -> Boxed<'c, bool> {
+        Box::pin(async move {
+            match self.send(peer).await? {
+                Some(Reply::Flag(flag)) => Ok(flag),
+                Some(_) => Err(undecodable()),
+                None => Err(StoreError::Closed.into()),
+            }
+        })
+    }
+
+    async fn send(&self, peer: Peer) -> Result<Option<Reply>, TableError> {
+        let request = postcard::to_stdvec(&(self.group, &self.request));
+        let request = request.map_err(|cause| StoreError::Encoding(cause.to_string()))?;
+        let Some(reply) = peer.send(Protocol::Group, request).await? else { return Ok(None) };
+        let reply: WireReply = postcard::from_bytes(&reply).map_err(|_| undecodable())?;
+        reply.map(Some).map_err(|(error, table)| self.catalog.router.restore_error(error, &table))
+    }
+}
+
+impl Call for GroupCall<'_> {
+    type Reply = Result<Reply, TableError>;
+
+    fn destination(&self) -> &Destination {
+        &self.to
+    }
+
+    fn locate(&self) -> Location {
+        let is_in_group = |to| self.catalog.directory().raft_group(to) == Some(self.group);
+        if self.request.destinations().into_iter().all(is_in_group) {
+            Location::Remote { group: self.group }
+        } else {
+            Location::Outdated
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        !matches!(self.request, Request::Lock(..) | Request::Step(Step::Prepare { .. } | Step::Decide { .. }))
+    }
+
+    fn run_here(&self, _: Arc<Table>) -> Attempting<'_, Self::Reply> {
+        unreachable!("`locate` never returns a local replica")
+    }
+
+    fn run_on(&self, peer: Peer, _: Address) -> Attempting<'_, Option<Self::Reply>> {
+        Box::pin(async move { self.send(peer).await.transpose() })
+    }
+
+    fn failed(error: TableError) -> Self::Reply {
+        Err(error)
+    }
+
+    fn outcome(reply: &Self::Reply) -> Outcome {
+        match reply.as_ref().map_err(Outcome::of) {
+            // After a move, the whole transaction must run again.
+            Ok(_) | Err(Outcome::Rejected(Rejected::Locked)) => Outcome::Done,
+            Err(outcome) => outcome,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<(u32, Request)>("group_request");
+        pin_postcard::<WireReply>("group_reply");
+    }
+}

@@ -1,0 +1,342 @@
+//! Locks rows and runs two-phase commit for one attempt of a transaction.
+//!
+//! Invariant: prepared groups are told to abort only if the decision certainly was not, and will not be, made.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{TryFutureExt as _, join_all, try_join_all};
+use mnemon_platform::waits::Wait;
+use mnemon_store::two_phase::{Groups, Step, TransactionId};
+use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
+use parking_lot::Mutex;
+use serde_bytes::ByteBuf;
+use tokio::runtime::Handle;
+use tokio::sync::{RwLock, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::call::Request;
+use super::contention::RowLock;
+use super::tracking::{Slots, TrackedMessage};
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::router::row_transfer::random_number;
+
+const RENEW_EVERY: Duration = Duration::from_millis(300);
+/// How long the reply waits for the prepared groups to apply their parts, which lets the caller's dirty reads see them.
+const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
+/// How long the coordinator tries to find out whether an unconfirmed decision was made.
+const INQUIRE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a cut waits for running commits, and then delays new ones.
+const PAUSE_FOR: Duration = Duration::from_secs(1);
+
+/// The state that the coordinators of a node share.
+pub(crate) struct Coordinators {
+    id: u64,
+    attempts: AtomicU64,
+    /// Each commit over several groups holds this for reading.
+    running: Arc<RwLock<()>>,
+    pub(super) slots: Arc<Mutex<Slots>>,
+}
+
+impl Default for Coordinators {
+    fn default() -> Self {
+        Self {
+            id: random_number(),
+            attempts: AtomicU64::default(),
+            running: Arc::default(),
+            slots: Arc::default(),
+        }
+    }
+}
+
+impl Coordinators {
+    pub(super) fn next_id(&self) -> TransactionId {
+        TransactionId { coordinator: self.id, number: self.attempts.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// Waits for this node's commits over several groups, and delays new ones until the result is dropped. Both
+    /// waits are limited, so a cut must still check that nothing is prepared.
+    pub(crate) async fn pause(&self) -> Option<oneshot::Sender<()>> {
+        let paused = timeout(PAUSE_FOR, self.running.clone().write_owned()).await.ok()?;
+        let (resume, resumed) = oneshot::channel();
+        tokio::spawn(async move { drop((timeout(PAUSE_FOR, resumed).await, paused)) });
+        Some(resume)
+    }
+}
+
+/// Dropping a coordinator releases the locks that it has not committed with.
+pub(crate) struct Coordinator {
+    pub(super) catalog: Arc<Catalog>,
+    id: TransactionId,
+    /// The groups in which the transaction may hold locks.
+    groups: Arc<Mutex<BTreeSet<u32>>>,
+    renewal: Option<JoinHandle<()>>,
+    /// The primary, if its replica on this node must report the results of the operations.
+    own_primary: Option<u32>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
+        let id = catalog.router.coordinators.next_id();
+        Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None }
+    }
+
+    /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
+    pub(crate) async fn lock(catalog: Arc<Catalog>, rows: Vec<RowLock>) -> Result<Self, TableError> {
+        let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<u32, Vec<RowLock>>::new());
+        for row in rows {
+            if let Some(group) = this.catalog.directory().raft_group(&row.to) {
+                by_group.entry(group).or_default().push(row);
+            }
+        }
+        if by_group.len() > 1 && by_group.values().flatten().any(|row| row.key.is_none()) {
+            // Do not block the writers of whole tables while waiting for a group that has no quorum.
+            let barriers = Vec::from_iter(
+                by_group.keys().map(|group| this.catalog.ask_group(*group, Request::Read(Vec::new()))),
+            );
+            try_join_all(barriers).await.map_err(before_decision)?;
+        }
+        for (group, rows) in by_group {
+            this.involve(group);
+            Wait::Lock
+                .during(this.catalog.ask_group(group, Request::Lock(this.id, rows)))
+                .await
+                .map_err(before_decision)?;
+        }
+        Ok(this)
+    }
+
+    /// Releases the locks, and returns whether all of them were still held.
+    pub(crate) async fn unlock(self) -> bool {
+        let groups = std::mem::take(&mut *self.groups.lock());
+        self.catalog.broadcast(groups, Step::Unlock(self.id)).await
+    }
+
+    fn involve(&mut self, group: u32) {
+        self.groups.lock().insert(group);
+        self.renewal.get_or_insert_with(|| {
+            let (catalog, id, groups) = (self.catalog.clone(), self.id, self.groups.clone());
+            tokio::spawn(async move {
+                sleep(RENEW_EVERY).await;
+                loop {
+                    let renewed = catalog.broadcast(groups.lock().clone(), Step::Renew(id));
+                    let _ = tokio::join!(timeout(RENEW_EVERY, renewed), sleep(RENEW_EVERY));
+                }
+            })
+        });
+    }
+
+    /// Applies a commit atomically in the groups of its tables. It continues if the result is dropped.
+    ///
+    /// # Errors
+    /// `Conflict` or `Transforming` if the transaction must run again. Only after `OutcomeUnknown` may it have been applied.
+    pub(crate) fn commit(self, commit: Commit<'_>) -> Boxed<'static, ()> {
+        Box::pin(self.start(commit).map_ok(drop))
+    }
+
+    /// Like `commit`, for operations that are all in one group on this node. Returns their results.
+    pub(super) fn commit_with_results(mut self, commit: Commit<'_>) -> Boxed<'static, Applied> {
+        self.own_primary = commit.ops.first().and_then(|op| self.catalog.router().group_of_id(op.table));
+        Box::pin(self.start(commit))
+    }
+
+    fn start(self, commit: Commit<'_>) -> impl Future<Output = Result<Applied, TableError>> + use<> {
+        let (reply, result) = oneshot::channel();
+        match self.catalog.split_by_group(commit) {
+            Ok(parts) => drop(tokio::spawn(self.run(parts, reply))),
+            Err(cause) => drop(reply.send(Err(self.catalog.explain(cause)))),
+        }
+        let stopped =
+            |_| Err(StoreError::OutcomeUnknown("the node stopped during the commit".to_owned()).into());
+        async move { Wait::Leader.during(result).await.unwrap_or_else(stopped) }
+    }
+
+    /// Like `commit`, for a commit on this node's replica of one group. Returns `None` if the tables are not in a
+    /// Raft group, or if their replica coordinates the commit itself.
+    pub(crate) fn commit_local(self, commit: &Commit<'_>) -> Option<Boxed<'static, ()>> {
+        let replica = self.catalog.replica_for(commit).ok()?.filter(|replica| !replica.answers_at_once())?;
+        self.catalog.unique_partition(replica.store(), commit).is_none().then_some(())?;
+        Some(self.commit(with_definitions(commit.clone(), replica.store()).ok()?))
+    }
+
+    async fn run(
+        mut self,
+        mut parts: BTreeMap<u32, ByteBuf>,
+        reply: oneshot::Sender<Result<Applied, TableError>>,
+    ) {
+        let (catalog, id) = (self.catalog.clone(), self.id);
+        let Some(primary) = self.choose_primary(&parts).and_then(|primary| parts.remove_entry(&primary))
+        else {
+            return drop(reply.send(Ok(Applied::default())));
+        };
+        if parts.is_empty() {
+            return drop(reply.send(self.decide(primary, Groups::new()).await));
+        }
+        let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
+        // A stopping node waits only for the commits that are running. Later ones would lock their rows until it returns.
+        if catalog.router.cluster().is_some_and(|cluster| cluster.is_stopping(decider)) {
+            let cause = "a table of the transaction is on nodes that are stopping or have stopped";
+            return drop(reply.send(Err(StoreError::NoQuorum(cause.to_owned()).into())));
+        }
+        let mut prepared: Groups = parts.keys().copied().collect();
+        let result = match self.prepare(parts, decider).await {
+            Ok(()) => {
+                tracing::trace!(target: "mnemon::prepared", ?id, "prepared a transaction");
+                let decided = self.decide(primary, prepared.clone()).await;
+                decided.inspect(|_| tracing::trace!(target: "mnemon::decided", ?id, "decided a transaction"))
+            }
+            // A duplicate is final only if the reads in the primary are still valid too.
+            Err(duplicate @ TableError::Duplicate { .. }) => {
+                prepared.push(decider);
+                self.prepare([primary].into(), decider).await.map_err(before_decision).and(Err(duplicate))
+            }
+            Err(cause) => Err(before_decision(cause)),
+        };
+        self.groups.lock().retain(|group| !prepared.contains(group));
+        drop(self);
+        if matches!(result, Err(TableError::OutcomeUnknown(_))) {
+            return drop(reply.send(result));
+        }
+        let is_committed = result.is_ok();
+        let mut resolving = std::pin::pin!(catalog.broadcast(prepared, Step::Resolve { id, is_committed }));
+        let resolved = timeout(RESOLVE_WITHIN, &mut resolving).await;
+        drop(reply.send(result));
+        let is_resolved = if let Ok(is_resolved) = resolved { is_resolved } else { resolving.await };
+        drop(running);
+        if is_resolved && is_committed {
+            drop(catalog.step(decider, Step::Forget(id)).await);
+        }
+    }
+
+    /// The group that is least likely to lose the decision and, among equals, one with a replica on this node.
+    fn choose_primary(&self, parts: &BTreeMap<u32, ByteBuf>) -> Option<u32> {
+        let cluster = self.catalog.router.cluster().filter(|_| parts.len() > 1);
+        let rank =
+            |group: &u32| cluster.as_ref().map(|of| (of.redundancy(*group), of.replica(*group).is_some()));
+        self.own_primary.or_else(|| parts.keys().copied().max_by_key(rank))
+    }
+
+    async fn prepare(&mut self, parts: BTreeMap<u32, ByteBuf>, primary: u32) -> Result<(), TableError> {
+        debug_assert!(!parts.is_empty(), "a commit in one group needs no preparation");
+        parts.keys().for_each(|group| self.involve(*group));
+        let prepare =
+            |(group, commit)| self.catalog.step(group, Step::Prepare { id: self.id, primary, commit });
+        TableError::first_of(join_all(parts.into_iter().map(prepare)).await)
+    }
+
+    async fn decide(
+        &self,
+        (primary, commit): (u32, ByteBuf),
+        prepared: Groups,
+    ) -> Result<Applied, TableError> {
+        let replica = self.catalog.router.cluster().and_then(|cluster| cluster.replica(primary));
+        let message = if replica.is_none() { self.catalog.track_message(primary) } else { None };
+        let commit = match &message {
+            Some(message) => message.add_check(&commit)?,
+            None => commit,
+        };
+        debug_assert!(!prepared.contains(&primary), "the primary decides instead of preparing");
+        let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });
+        let decided = if self.own_primary.is_some() {
+            let decided = replica.ok_or(StoreError::Closed)?.decide(step).await;
+            decided.map_err(|cause| self.catalog.explain_step(cause))
+        } else {
+            match self.catalog.step(primary, step).await {
+                Err(unknown @ TableError::OutcomeUnknown(_)) => {
+                    match Box::pin(self.has_decided(primary, message, is_recorded)).await {
+                        Some(true) => Ok(Applied::default()),
+                        Some(false) => Err(TableError::Conflict),
+                        None => Err(unknown),
+                    }
+                }
+                decided => decided.map(|_| Applied::default()),
+            }
+        };
+        decided.inspect(|_| _ = self.groups.lock().remove(&primary))
+    }
+
+    /// Whether an unconfirmed decision was made, or `None` if that cannot be determined.
+    async fn has_decided(
+        &self,
+        primary: u32,
+        message: Option<TrackedMessage>,
+        is_recorded: bool,
+    ) -> Option<bool> {
+        // The prepared groups may reach the primary sooner than this node does.
+        self.renewal.iter().for_each(JoinHandle::abort);
+        if let Some(message) = message
+            && let Some(was_applied) = self.catalog.was_applied(&message, 0).await
+        {
+            return Some(was_applied);
+        }
+        // A missing decision proves nothing: the primary may have finished the transaction and forgotten it.
+        let inquiry = timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id)));
+        (is_recorded && matches!(inquiry.await, Ok(Ok(true)))).then_some(true)
+    }
+}
+
+impl Drop for Coordinator {
+    fn drop(&mut self) {
+        self.renewal.iter().for_each(JoinHandle::abort);
+        let groups = std::mem::take(&mut *self.groups.lock());
+        // If this fails, the locks expire.
+        if !groups.is_empty()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let (catalog, id) = (self.catalog.clone(), self.id);
+            runtime.spawn(async move { catalog.broadcast(groups, Step::Unlock(id)).await });
+        }
+    }
+}
+
+impl Catalog {
+    /// Waits briefly until the commits over several groups that this node has begun are resolved.
+    pub async fn finish_transactions(&self) {
+        drop(self.router.coordinators.pause().await);
+    }
+
+    /// Encodes each group's part of a commit.
+    pub(super) fn split_by_group(&self, commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreError> {
+        let mut parts = BTreeMap::<u32, Commit<'_>>::new();
+        let slot = |table: TableId| table.slot().ok_or(StoreError::CrossGroup(table));
+        for check in commit.checks {
+            parts.entry(slot(check.table())?).or_default().checks.push(check);
+        }
+        for op in commit.ops {
+            let part = parts.entry(slot(op.table)?).or_default();
+            part.with_before = commit.with_before;
+            part.ops.push(op);
+        }
+        parts
+            .into_iter()
+            .map(|(slot, part)| Ok((self.router.group_in_slot(slot), part.encode()?.into())))
+            .collect()
+    }
+
+    /// Sends a step to several groups, and returns whether each has replied `true`.
+    async fn broadcast(&self, groups: impl IntoIterator<Item = u32>, step: Step) -> bool {
+        let replies = join_all(groups.into_iter().map(|group| self.step(group, step.clone()))).await;
+        replies.iter().all(|reply| matches!(reply, Ok(true)))
+    }
+}
+
+/// Until the decision, an unconfirmed step cannot apply the transaction, which may therefore run again.
+pub(super) fn before_decision(error: TableError) -> TableError {
+    if matches!(error, TableError::OutcomeUnknown(_)) { TableError::Conflict } else { error }
+}
+
+/// Adds the checks that let any replica propose a commit that was prepared on `store`.
+pub(crate) fn with_definitions<'c>(mut commit: Commit<'c>, store: &Store) -> Result<Commit<'c>, TableError> {
+    for table in BTreeSet::from_iter(
+        commit.checks.iter().map(Check::table).chain(commit.ops.iter().map(|op| op.table)),
+    ) {
+        let digest = store.copy(table).map_err(|_| TableError::Conflict)?.definition_digest();
+        commit.checks.push(Check::Definition { table, digest });
+    }
+    Ok(commit)
+}

@@ -1,0 +1,209 @@
+//! Searches that see one state of all partitions.
+//!
+//! A search first notes the commit clock of each group. If no partition then finds a change since that clock in the
+//! rows that it examines, their results were all current in between. Otherwise the search runs on snapshots that are
+//! opened under a lock.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::{join_all, try_join_all};
+use mnemon_store::{Commit, Overlay, Row, TableId};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::call;
+use super::coordinator::before_decision;
+use super::rows::WantedRows;
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::operations::READ_DEADLINE_MS;
+use crate::router::Destination;
+use crate::router::partitioned::Merge;
+use crate::router::remote::{Read, Reply, Request, undecodable};
+use crate::search::MidCommit;
+use crate::table_version::TableVersion;
+use crate::transaction::TransactionOptions;
+use crate::view::{Span, View, Walk};
+
+/// The state of a partition that a read must see.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum ReadState {
+    /// The current rows of the stored table with this ID. The read fails with `Conflict` if they are newer than
+    /// this commit clock.
+    UnchangedSince(TableId, u64),
+    /// The current rows after the operations of an encoded commit.
+    After(ByteBuf),
+}
+
+impl TableVersion {
+    /// The catalog, if this is a strong table whose partitions can be used atomically only with two-phase commit.
+    pub(crate) fn cross_group_catalog(&self) -> Option<Arc<Catalog>> {
+        self.partitions().filter(|of| of.names().len() > 1)?;
+        self.router.catalog().filter(|catalog| {
+            catalog.has_two_phase_commit() && catalog.directory().is_transactional(&self.name())
+        })
+    }
+
+    /// Runs a search wherever the table's rows are.
+    #[cold]
+    pub(crate) fn search_anywhere(&self, read: Read) -> Boxed<'_, Reply> {
+        Box::pin(async move {
+            let table = self.current();
+            let is_split = |_: &Arc<Catalog>| {
+                table.partitions().is_some_and(|of| table.partition_of_read(of, &read).is_err())
+            };
+            let Some(catalog) = table.cross_group_catalog().filter(is_split) else {
+                return self.ask(Request::Read(read)).await;
+            };
+            match table.search_unchanged(&catalog, read.clone()).await {
+                Err(TableError::Conflict | TableError::Transforming(_)) => {}
+                found => return found,
+            }
+            let (options, table, read) =
+                (TransactionOptions { read_only: true, deadline_ms: READ_DEADLINE_MS }, &table, &read);
+            catalog
+                .transaction_with(
+                    options,
+                    |transaction| async move { transaction.run_read(table, read).await },
+                )
+                .await
+        })
+    }
+
+    async fn search_unchanged(&self, catalog: &Catalog, read: Read) -> Result<Reply, TableError> {
+        let (mut by_group, moved) =
+            (BTreeMap::<u32, Vec<_>>::new(), || TableError::Transforming(self.name()));
+        for (to, _) in
+            self.split(self.partitions().ok_or_else(moved)?, &Arc::new(Request::Read(read.clone())))?.0
+        {
+            by_group
+                .entry(catalog.directory().raft_group(&to).ok_or_else(moved)?)
+                .or_default()
+                .push(WantedRows { to, keys: Vec::new() });
+        }
+        let asked = by_group
+            .iter()
+            .map(|(group, wanted)| catalog.ask_group(*group, call::Request::Read(wanted.clone())));
+        let (replies, mut states) =
+            (try_join_all(Vec::from_iter(asked)).await.map_err(before_decision)?, BTreeMap::new());
+        for (wanted, reply) in by_group.into_values().zip(replies) {
+            let call::Reply::Rows(found) = reply else { return Err(undecodable()) };
+            for (wanted, found) in wanted.into_iter().zip(found) {
+                states.insert(wanted.to, ReadState::UnchangedSince(found.piece.table, found.clock));
+            }
+        }
+        self.read_in(Request::Read(read), |to| states.get(to).cloned().ok_or_else(moved)).await
+    }
+
+    /// Runs a search or a count on the given state of each partition.
+    pub(super) async fn read_in(
+        &self,
+        request: Request,
+        state: impl Fn(&Destination) -> Result<ReadState, TableError>,
+    ) -> Result<Reply, TableError> {
+        let (parts, merge) = match self.partitions() {
+            Some(of) => self.split(of, &Arc::new(request))?,
+            None => (vec![(Destination::whole(self.name()), Arc::new(request))], Merge::First),
+        };
+        let mut asked = Vec::new();
+        for (to, request) in parts {
+            let read = if let Request::Read(read) = &*request { Some(read.clone()) } else { None };
+            let reply = self.ask_at(to.clone(), Request::ReadIn(state(&to)?, read));
+            asked.push(async move { (to, reply.await.map_err(before_decision)) });
+        }
+        self.merge(merge, join_all(asked).await)
+    }
+
+    /// Runs a search or, without one, a count on this replica.
+    pub(crate) async fn read_here_in(
+        &self,
+        state: &ReadState,
+        read: Option<&Read>,
+    ) -> Result<Reply, TableError> {
+        match (state, read) {
+            (&ReadState::UnchangedSince(table, clock), Some(read)) if table == self.id() => {
+                self.row_barrier(None).await?;
+                read.run(&mut UnchangedView { clock }, self)
+            }
+            (ReadState::UnchangedSince(..), _) => Err(TableError::Conflict),
+            (ReadState::After(writes), Some(read)) => {
+                let (overlay, snapshot) = (self.overlay_of(writes).await?, self.snapshot()?);
+                read.run(&mut MidCommit::over(self, &snapshot, overlay), self)
+            }
+            (ReadState::After(writes), None) => {
+                Ok(Reply::Count(self.size_with(&self.overlay_of(writes).await?)))
+            }
+        }
+    }
+
+    /// Catches up, and applies the operations of an encoded commit to an overlay on this replica.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `Transforming`.
+    pub async fn overlay_of(&self, writes: &[u8]) -> Result<Overlay, TableError> {
+        self.read_barrier().await?;
+        let (table, mut overlay) = (self.id(), Overlay::default());
+        for write in Commit::decode(writes)?.ops {
+            let Some(key) = write.op.key() else {
+                overlay.clear(table);
+                continue;
+            };
+            if overlay.row(table, key).is_none() {
+                overlay.load(table, key, self.row(key)?);
+            }
+            // The coordinator has reported the operation's result.
+            drop(overlay.apply(table, self.kind(), &write.op, self.now_ms()));
+        }
+        Ok(overlay)
+    }
+
+    /// The number of rows after the writes in an overlay.
+    #[must_use]
+    pub fn size_with(&self, overlay: &Overlay) -> i64 {
+        let is_cleared = overlay.is_cleared(self.id());
+        let mut count = if is_cleared { 0 } else { i64::try_from(self.size()).unwrap_or(i64::MAX) };
+        for (entry, row) in overlay.writes().filter(|(entry, _)| entry.table == self.id()) {
+            let was_there = !is_cleared
+                && entry.seen.map_or_else(|| self.get(entry.key()).is_some(), |version| version != 0);
+            count += i64::from(row.is_some()) - i64::from(was_there);
+        }
+        count
+    }
+}
+
+/// The current rows, provided that they were the same at a commit clock.
+struct UnchangedView {
+    clock: u64,
+}
+
+impl View for UnchangedView {
+    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+        let row = table.row(key)?;
+        let has_changed = row
+            .as_ref()
+            .map_or_else(|| table.may_have_been(key, self.clock), |row| row.version() > self.clock);
+        if has_changed { Err(TableError::Conflict) } else { Ok(row) }
+    }
+
+    fn walk(
+        &mut self,
+        table: &TableVersion,
+        span: &Span,
+        visit: &mut dyn FnMut(&Row) -> Walk,
+    ) -> Result<(), TableError> {
+        let mut scan = span.scan();
+        while let Some(page) =
+            scan.next_page(table.store(), table.copy(), None).map_err(|cause| table.explain(cause))?
+        {
+            if page.last_removal > self.clock || page.rows.iter().any(|row| row.version() > self.clock) {
+                return Err(TableError::Conflict);
+            }
+            if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
