@@ -131,13 +131,13 @@ fn decode<T: DeserializeOwned>(message: &[u8]) -> Option<(T, Vec<u8>)> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_json;
+    use mnemon_testkit::formats::pin_json;
 
     use super::*;
 
     #[test]
     fn the_encoding_is_pinned() {
-        mnemon_sim::formats::pin_bytes("framing", &encode(&Request::List, b"contents"));
+        mnemon_testkit::formats::pin_bytes("framing", &encode(&Request::List, b"contents"));
         pin_json::<Request>("peer_request");
         pin_json::<Job>("job");
         pin_json::<crate::cluster_schedule::ScheduleStatus>("schedule_status");

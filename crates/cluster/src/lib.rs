@@ -6,19 +6,40 @@
 //! Without the feature `replication`, both types are uninhabited and every node is standalone.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
-#![cfg_attr(
-    not(feature = "http"),
-    allow(dead_code, reason = "only health checks and metrics use some state")
-)]
 
 mod error;
-#[cfg(feature = "replication")]
-mod member;
-#[cfg(not(feature = "replication"))]
-#[path = "standalone.rs"]
-mod member;
+mod front_ends;
 mod settings;
+#[cfg(not(feature = "replication"))]
+mod standalone;
+
+#[cfg(feature = "replication")]
+mod cluster;
+#[cfg(feature = "replication")]
+mod eventual;
+#[cfg(feature = "replication")]
+mod health;
+#[cfg(feature = "replication")]
+mod membership;
+#[cfg(feature = "replication")]
+mod network;
+#[cfg(feature = "replication")]
+mod placement;
+#[cfg(feature = "replication")]
+mod replicas;
+#[cfg(feature = "replication")]
+mod services;
+#[cfg(feature = "replication")]
+mod supervision;
+#[cfg(feature = "replication")]
+mod tasks;
 
 pub use error::Error;
-pub use member::{Cluster, ClusterStatus};
+#[cfg(feature = "api")]
+pub use front_ends::OperatorServer;
+pub use front_ends::{ClientAddress, ClientServer, NodeReport};
 pub use settings::{ClusterSettings, LocalNode, multicast_group};
+#[cfg(not(feature = "replication"))]
+pub use standalone::{Cluster, ClusterStatus};
+#[cfg(feature = "replication")]
+pub use {cluster::Cluster, health::status::ClusterStatus};

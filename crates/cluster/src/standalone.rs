@@ -1,27 +1,24 @@
 //! Stub for builds without the feature `replication`.
 
-#![expect(missing_docs, reason = "`member.rs` documents the same methods")]
+#![expect(missing_docs, reason = "the real types document the same methods")]
 
-#[cfg(feature = "http")]
-use std::collections::HashMap;
 use std::future::{Pending, Ready};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-#[cfg(feature = "http")]
+#[cfg(feature = "api")]
 use std::sync::Weak;
 
-#[cfg(any(feature = "http", feature = "replication"))]
+#[cfg(feature = "api")]
 use mnemon_api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
 use mnemon_channels::Channels;
 use mnemon_distribution::Cluster as Processes;
-#[cfg(feature = "http")]
-use mnemon_http::{AlarmLog, MonitoredNode};
 use mnemon_otp::{ChildSpec, SupervisorSpec, System};
-#[cfg(feature = "resp")]
-use mnemon_resp::Host;
 
 use crate::error::Error;
+use crate::front_ends::{ClientAddress, ClientServer};
+#[cfg(feature = "api")]
+use crate::front_ends::{NodeReport, OperatorServer};
 use crate::settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, LocalNode};
 
 const NOT_BUILT: &str = if cfg!(all(target_os = "macos", target_arch = "aarch64")) {
@@ -82,8 +79,7 @@ impl Cluster {
         match *self {}
     }
 
-    #[cfg(feature = "resp")]
-    pub fn connect_clients(&mut self, _host: &Arc<Host>, _port: Option<u16>) {
+    pub fn connect_clients(&mut self, _server: &Arc<dyn ClientServer>) {
         match *self {}
     }
 
@@ -120,7 +116,7 @@ impl Cluster {
     }
 }
 
-#[cfg(any(feature = "http", feature = "replication"))]
+#[cfg(feature = "api")]
 impl ClusterStatus {
     pub fn failure(&self) -> Option<String> {
         match *self {}
@@ -162,19 +158,7 @@ impl ClusterStatus {
         match *self {}
     }
 
-    #[cfg(feature = "http")]
-    pub fn enable_remote_queries(&self, _node: Weak<dyn MonitoredNode>) {
-        match *self {}
-    }
-
-    #[cfg(feature = "http")]
-    pub async fn share_alarms(
-        &self,
-        _own_name: &str,
-        _log: &AlarmLog,
-        _users: Option<String>,
-        _heard: &mut HashMap<(), ()>,
-    ) {
+    pub fn enable_remote_queries(&self, _node: Weak<dyn OperatorServer>) {
         match *self {}
     }
 
@@ -219,6 +203,24 @@ impl ClusterStatus {
     }
 
     pub async fn recover(&self, _keep: &str) -> Result<(), Failure> {
+        match *self {}
+    }
+
+    pub fn own_report(&self, _users: Option<String>) -> NodeReport {
+        match *self {}
+    }
+
+    pub fn alarm_recipients(&self) -> Vec<(u128, bool)> {
+        match *self {}
+    }
+
+    pub async fn send_alarms(&self, _node: u128, _update: String) -> bool {
+        match *self {}
+    }
+}
+
+impl ClusterStatus {
+    pub fn client_map(&self, _tables: &[String]) -> (Vec<ClientAddress>, Vec<Vec<usize>>) {
         match *self {}
     }
 }

@@ -334,7 +334,7 @@ impl EventualReplica {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

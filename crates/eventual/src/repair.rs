@@ -365,6 +365,6 @@ mod tests {
         let row = Row::bytes(1, Some(2), b"key", b"value");
         let hashes =
             [bucket_of(3, b"key") as u64, digest(3, &row, &Parts::default(), HybridTimestamp::default())];
-        mnemon_sim::formats::pin_bytes("bucket_and_digest", &hashes.map(u64::to_le_bytes).concat());
+        mnemon_testkit::formats::pin_bytes("bucket_and_digest", &hashes.map(u64::to_le_bytes).concat());
     }
 }

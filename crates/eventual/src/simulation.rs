@@ -12,7 +12,6 @@ mod removal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_sim::{Random, Seed};
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::op::SetStep;
 use mnemon_store::{
@@ -20,6 +19,7 @@ use mnemon_store::{
     Store, StoreConfig, TableId, TableOptions, When,
 };
 use mnemon_term::{Record, Term};
+use mnemon_testkit::{Random, Seed};
 
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
@@ -353,7 +353,7 @@ impl Cluster {
 fn copies_become_equal_whatever_was_lost_on_the_way() {
     let seed = Seed::of("copies_become_equal_whatever_was_lost_on_the_way");
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let rounds = number("MNEMON_ROUNDS").unwrap_or(mnemon_sim::scaled(100, 300));
+    let rounds = number("MNEMON_ROUNDS").unwrap_or(mnemon_testkit::scaled(100, 300));
     for round in number("MNEMON_ROUND").unwrap_or(0)..rounds {
         let mut cluster = Cluster::new(3, seed.random(round));
         // Run short histories first, because their failures are easier to understand.

@@ -116,7 +116,7 @@ fn read_head(bytes: &[u8]) -> Result<Head, BadFrame> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

@@ -143,7 +143,7 @@ pub(crate) fn check_same_cluster(
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
-        mnemon_sim::formats::pin_bytes("greeting", &greeting(9).encode());
+        mnemon_testkit::formats::pin_bytes("greeting", &greeting(9).encode());
         pin_postcard::<Claim>("claim");
         pin_postcard::<Admission>("admission");
     }

@@ -217,7 +217,10 @@ mod tests {
     fn the_encoding_is_pinned() {
         let (group, nonce) = (group(1, "cobalt"), [7; 32]);
         let query = group.query(&nonce);
-        mnemon_sim::formats::pin_bytes("discovery_query", &query);
-        mnemon_sim::formats::pin_bytes("discovery_response", &group.answer_to(&query, "n1:7101").unwrap());
+        mnemon_testkit::formats::pin_bytes("discovery_query", &query);
+        mnemon_testkit::formats::pin_bytes(
+            "discovery_response",
+            &group.answer_to(&query, "n1:7101").unwrap(),
+        );
     }
 }

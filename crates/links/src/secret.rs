@@ -216,7 +216,7 @@ mod tests {
         let (secret, binding) =
             (Secret::new("cobalt"), Binding { session: &[1; 32], dialler: b"ab", acceptor: b"c" });
         let proofs = [Side::Dialler, Side::Acceptor].map(|side| secret.prove(side, &binding));
-        mnemon_sim::formats::pin_bytes("proofs", &proofs.concat());
-        mnemon_sim::formats::pin_bytes("hash_seed", &secret.hash_seed().map(u64::to_le_bytes).concat());
+        mnemon_testkit::formats::pin_bytes("proofs", &proofs.concat());
+        mnemon_testkit::formats::pin_bytes("hash_seed", &secret.hash_seed().map(u64::to_le_bytes).concat());
     }
 }

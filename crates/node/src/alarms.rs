@@ -1,13 +1,13 @@
 //! Checks the node's alarm conditions once per second and sends alarms to the other nodes.
 
 mod responses;
+mod sharing;
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule, MonitoredNode as _};
+use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule};
 use mnemon_otp::ChildSpec;
 use tokio::time::MissedTickBehavior;
 
@@ -76,13 +76,13 @@ async fn look(monitor: Weak<NodeMonitor>) {
 /// Sends this node's alarms to the other nodes. Runs separately from the alarm checks, so that a slow peer
 /// does not delay them.
 async fn share_periodically(monitor: Weak<NodeMonitor>) {
-    let mut heard = HashMap::new();
+    let mut sent = sharing::Sent::new();
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
         let Some(cluster) = &monitor.cluster else { return };
-        cluster.share_alarms(monitor.name(), &monitor.alarms, monitor.users_digest(), &mut heard).await;
+        sharing::share(&monitor, cluster, &mut sent).await;
     }
 }

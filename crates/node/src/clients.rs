@@ -1,5 +1,7 @@
 //! The RESP server and the node's user accounts.
 
+mod cluster;
+
 use std::sync::Arc;
 
 use mnemon_cluster::Cluster;
@@ -10,6 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::config::RespSettings;
 use crate::error::NodeError;
+use cluster::ClusterLink;
 
 pub(crate) struct Clients {
     /// The RESP server, or `None` after shutdown or if no server is configured.
@@ -18,6 +21,7 @@ pub(crate) struct Clients {
     host: Option<Arc<Host>>,
     /// Holds the users and passwords. Same as `host` if there is a server.
     accounts: Arc<Host>,
+    _link: Option<Arc<ClusterLink>>,
 }
 
 impl Clients {
@@ -44,7 +48,7 @@ impl Clients {
         let Some(addr) = address else {
             let settings = Settings { password, users, ..Settings::default() };
             let accounts = Arc::new(Host::new(catalog.clone(), settings));
-            return Ok(Self { server: Mutex::new(None), host: None, accounts });
+            return Ok(Self { server: Mutex::new(None), host: None, accounts, _link: None });
         };
         let defaults = ServerConfig::default();
         let config = ServerConfig {
@@ -61,10 +65,9 @@ impl Clients {
         };
         let server = Server::listen(config, catalog.clone())?;
         let host = server.host().clone();
-        if let Some(cluster) = cluster {
-            cluster.connect_clients(&host, server.cluster_addr().map(|address| address.port()));
-        }
-        Ok(Self { server: Mutex::new(Some(server)), host: Some(host.clone()), accounts: host })
+        let port = server.cluster_addr().map(|address| address.port());
+        let link = cluster.map(|cluster| ClusterLink::connect(cluster, &host, port));
+        Ok(Self { server: Mutex::new(Some(server)), host: Some(host.clone()), accounts: host, _link: link })
     }
 
     pub(crate) fn server(&self) -> MutexGuard<'_, Option<Server>> {

@@ -25,8 +25,7 @@ pub(crate) async fn open(directory: Option<PathBuf>) -> Result<Arc<History>, Nod
 /// The recording process. Also enables other nodes to query this node.
 pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     if let Some(cluster) = &monitor.cluster {
-        let node: Weak<dyn MonitoredNode> = Arc::downgrade(monitor) as Weak<dyn MonitoredNode>;
-        cluster.enable_remote_queries(node);
+        cluster.enable_remote_queries(Arc::downgrade(monitor) as _);
     }
     // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);

@@ -316,7 +316,7 @@ impl From<DiscError> for GroupError {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
     use crate::placement::GroupChange;
@@ -347,7 +347,7 @@ mod tests {
             tables: Vec::new(),
         };
         assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
-        mnemon_sim::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
+        mnemon_testkit::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
 
         let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
         let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();

@@ -141,6 +141,6 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
-        mnemon_sim::formats::pin_postcard::<Failover>("failover");
+        mnemon_testkit::formats::pin_postcard::<Failover>("failover");
     }
 }

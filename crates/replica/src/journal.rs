@@ -344,7 +344,7 @@ fn reserve(log: &Log, bytes: usize) -> Result<Reservation<'_>, DiscError> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

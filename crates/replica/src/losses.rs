@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
-        mnemon_sim::formats::pin_postcard::<Losses>("losses");
+        mnemon_testkit::formats::pin_postcard::<Losses>("losses");
     }
 
     #[test]

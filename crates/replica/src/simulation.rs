@@ -19,11 +19,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::{Random, Seed, TableState, scaled};
 use mnemon_store::{
     Commit, IndexId, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError, TableId,
     TableOp, TableOptions, Value,
 };
+use mnemon_testkit::{Random, Seed, TableState, scaled};
 use tokio::sync::oneshot::Receiver as Awaited;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -429,7 +429,7 @@ fn another_member_leads_when_the_disc_of_the_leader_is_full() {
 #[test]
 fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
     let seed = Seed::of("one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged");
-    let cases = u64::from(mnemon_sim::cases(scaled(3, 10)));
+    let cases = u64::from(mnemon_testkit::cases(scaled(3, 10)));
     let (mut survivals, mut acknowledged) = (0, 0);
     for number in 0..20 * cases.max(10) {
         let mut storm = Storm::new(2, seed.random(number));
@@ -450,7 +450,7 @@ fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
 #[test]
 fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
     let seed = Seed::of("nothing_acknowledged_is_lost_or_done_twice_whatever_crashes");
-    let cases = u64::from(mnemon_sim::cases(scaled(1, 10)));
+    let cases = u64::from(mnemon_testkit::cases(scaled(1, 10)));
     let (mut last_member, mut leases, mut acknowledged, mut changes) = (None, 0, 0, 0);
     // Run seeds until every kind of event has occurred.
     for number in 0..20 * cases.max(10) {

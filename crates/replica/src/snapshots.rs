@@ -266,7 +266,7 @@ impl IncomingSnapshot {
 #[cfg(test)]
 mod tests {
     use mnemon_disc::testing::FaultyDisc;
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
     use raft::eraftpb::MessageType;
 
     use super::*;

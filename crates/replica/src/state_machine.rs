@@ -451,7 +451,7 @@ impl StateMachine {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

@@ -342,7 +342,7 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

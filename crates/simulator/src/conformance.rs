@@ -1,11 +1,11 @@
 //! A short form of the conformance suite: its Redis and `T.` scripts, on every placement, from a node with a
-//! replica and from one without. `mnemon_sim::conformance` has the scripts and the expected refusals.
+//! replica and from one without. `mnemon_testkit::conformance` has the scripts and the expected refusals.
 
 mod script;
 
 use std::rc::Rc;
 
-use mnemon_sim::conformance::{FrontEnd, Placement, scripts};
+use mnemon_testkit::conformance::{FrontEnd, Placement, scripts};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

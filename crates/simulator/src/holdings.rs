@@ -52,9 +52,9 @@ pub(crate) fn rows_in_memory(cluster: &Cluster, table: &Table) -> BTreeSet<Strin
 /// Whether all nodes agree that a table or partition belongs on `node`. Otherwise its replica may be a leftover.
 fn is_assigned(catalogs: &[(usize, Arc<Catalog>)], (node, own): (usize, &Catalog), name: &str) -> bool {
     catalogs.iter().all(|(_, other)| {
-        let replicas = other.replicas_of_table(name).unwrap_or_default();
-        other.awaits_groups()
-            || other.group_of(name) == own.group_of(name)
+        let replicas = other.directory().replicas_of_table(name).unwrap_or_default();
+        other.directory().awaits_groups()
+            || other.directory().group_of(name) == own.directory().group_of(name)
                 && replicas.iter().any(|(of, _)| *of == machine::name(node))
     })
 }

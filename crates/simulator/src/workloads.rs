@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{Client, Failure, NOT_CONNECTED};

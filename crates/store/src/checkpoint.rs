@@ -433,7 +433,7 @@ pub(crate) fn failed(cause: DiscError) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
     use crate::durability::Durability;

@@ -24,8 +24,8 @@ mod shared;
 mod writer;
 
 pub(crate) use encoding::{
-    ASIDE, DATABASE_NAMES, Located, MAIN, PARTITIONS, StoredDefinition, aside, claims, definition,
-    is_numbered, new_table, parent_of, table_named, tables_named,
+    DATABASE_NAMES, Located, MAIN, PARTITIONS, StoredDefinition, aside, claims, definition, is_numbered,
+    new_table, parent_of, table_named, tables_named,
 };
 pub use encoding::{check_whole, database_number, partition_number, table_of_partition};
 pub use eventual::{EventualPartition, PartitionReplica};

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 
 use crate::data::place;
 use crate::process::{Running, binary, binary_on, finished};

@@ -2,7 +2,7 @@
 //! from one without.
 //!
 //! A feature must give the same result everywhere, except as listed in `limitations.rs`. That list must be
-//! exact, and `docs/features.md` is generated from it. The list and the scripts are in `mnemon_sim::conformance`.
+//! exact, and `docs/features.md` is generated from it. The list and the scripts are in `mnemon_testkit::conformance`.
 
 mod cache;
 mod clients;
@@ -11,12 +11,12 @@ mod nodes;
 mod rust_api;
 mod scripts;
 
-use mnemon_sim::conformance::{Deviation, FrontEnd, Placement};
-use mnemon_sim::scaled;
+use mnemon_testkit::conformance::{Deviation, FrontEnd, Placement};
+use mnemon_testkit::scaled;
 
 use nodes::{Nodes, Site};
 
-type Feature = mnemon_sim::conformance::Feature<Check>;
+type Feature = mnemon_testkit::conformance::Feature<Check>;
 
 /// Uses a feature on a table that holds the sample rows.
 type Check = Box<dyn Fn(&Site<'_>) -> Result<(), Deviation> + Sync>;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use redis::{Connection, Value};
 
 use crate::cluster::{Cluster, ask, refusal};

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 pub(crate) use load::connect;
 use load::{Known, Load, Moves};
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use redis::cmd;
 use world::{ROWS, TAGS, World, record, row_id};
 

@@ -14,7 +14,7 @@ use crate::process::{Client, DEADLINE, Running, binary, binary_on, finished};
 
 /// A fresh directory for a test. It is removed when the test ends.
 pub(crate) fn place(name: &str) -> PathBuf {
-    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
+    mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 /// Like `place`, but the caller removes the directory, so that it can keep the files of a failed test.

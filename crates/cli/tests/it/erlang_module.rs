@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use mnemon_sim::{Seed, scaled};
+use mnemon_testkit::{Seed, scaled};
 
 use crate::beam::{Epmd, NO_BUSY_WAIT, has_program};
 use crate::data::place;

@@ -2,7 +2,7 @@
 
 use std::thread::{JoinHandle, spawn};
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use redis::{Connection, RedisResult};
 
 use crate::cluster::{Cluster, ask, refusal};

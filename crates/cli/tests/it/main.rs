@@ -68,6 +68,7 @@ mod serve;
 mod settings;
 mod shell;
 mod spring;
+mod structure;
 mod survivors;
 #[cfg(target_os = "linux")]
 mod suspend;

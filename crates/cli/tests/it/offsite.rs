@@ -121,7 +121,7 @@ fn scheduled_backups_are_copied_to_s3_pruned_there_and_restored_from_there() {
 
     let node = loaded(&mut command("old", "2"));
     // Incompressible, and larger than one part of an upload.
-    let mut random = mnemon_sim::Seed::of("offsite").random(0);
+    let mut random = mnemon_testkit::Seed::of("offsite").random(0);
     let value = Vec::from_iter((0..5_000_000).flat_map(|_| (random.below(1 << 32) as u32).to_le_bytes()));
     let connect = |node: &Running| crate::crash::connect(node.address()).unwrap();
     redis::cmd("SET").arg("large").arg(&value).exec(&mut connect(&node)).unwrap();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_sim::{Random, Seed};
+use mnemon_testkit::{Random, Seed};
 use redis::{Connection, Value};
 
 use crate::cluster::{Cluster, ask};

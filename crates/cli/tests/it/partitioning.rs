@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use redis::Connection;
 
 use crate::cluster::{Cluster, ask, refusal};

@@ -33,7 +33,7 @@ fn start_cluster(commit: &str) -> Vec<Running> {
     let place = place(&format!("released-cluster-{commit}"));
     let mut nodes = Vec::new();
     for name in NODES {
-        mnemon_sim::unpack_fixture(&fixture(commit, name), &place.join(name));
+        mnemon_testkit::unpack_fixture(&fixture(commit, name), &place.join(name));
         let mut command = node_command(commit, &place, name);
         if !nodes.is_empty() {
             command.args(["--join", &Vec::from_iter(nodes.iter().map(cluster_address)).join(",")]);

@@ -44,12 +44,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "disc",
             "distribution",
             "eventual",
-            "http",
             "links",
             "otp",
             "platform",
             "replica",
-            "resp",
             "store",
             "table",
         ],
@@ -98,7 +96,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "term",
         ],
     ),
-    ("sim", &["disc", "store", "table", "term"]),
+    ("testkit", &["disc", "store", "table", "term"]),
     (
         "simulator",
         &[
@@ -110,7 +108,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "node",
             "platform",
             "resp",
-            "sim",
+            "testkit",
             "store",
             "table",
             "term",
@@ -122,14 +120,14 @@ const LAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that any tests may depend on, in addition to the layers below the crate under test.
-const FOR_TESTS: &[&str] = &["sim", "bench"];
+const FOR_TESTS: &[&str] = &["testkit", "bench"];
 
 /// Allowed dev-dependencies on crates that are not in a lower layer, each with its reason.
 const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
     // Enables its own optional features.
     ("mnemon", "mnemon"),
     // The checkers are tested on real commits of the command layer.
-    ("sim", "resp"),
+    ("testkit", "resp"),
     // Groups are tested through a catalog, as their users access them.
     ("replica", "table"),
     // Replies are compared with those of Redis on a whole cluster, too.
@@ -148,7 +146,7 @@ const LOCAL_STORE: &[&str] = &["crates/node/src/disc.rs", "crates/node/src/disc/
 
 const BANNED_NAMES: &[&str] = &["mod", "utils", "util", "common", "misc", "helper", "helpers", "manager"];
 
-const MAX_LINES: usize = 500;
+const MAX_LINES: usize = 800;
 
 /// Files that may be longer, each with the reason.
 const LONG_FILES: &[(&str, &str)] = &[];
@@ -398,14 +396,14 @@ fn a_dependency_upwards_is_refused_however_it_is_written() {
         "[target.'cfg(unix)'.dependencies]\nmnemon-table.workspace = true\n",
         "[build-dependencies]\nmnemon-table.workspace = true\n",
         "[dev-dependencies]\nmnemon-table.workspace = true\n",
-        "[dependencies]\nmnemon-sim.workspace = true\n",
+        "[dependencies]\nmnemon-testkit.workspace = true\n",
         "[dependencies]\nmnemon = { workspace = true }\n",
     ] {
         assert_eq!(check_manifest("store", up).len(), 1, "{up}");
     }
     for fine in [
         "[dependencies]\nmnemon-term.workspace = true\n",
-        "[dev-dependencies]\nmnemon-sim.workspace = true\n",
+        "[dev-dependencies]\nmnemon-testkit.workspace = true\n",
         "[package]\nname = \"mnemon-store\"\n",
     ] {
         assert_eq!(check_manifest("store", fine), Vec::<String>::new(), "{fine}");

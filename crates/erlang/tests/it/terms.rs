@@ -1,7 +1,7 @@
 //! Terms of every type, and generated match specifications with ETS as the oracle. The checks are in
 //! `terms.erl`.
 
-use mnemon_sim::{Seed, scaled};
+use mnemon_testkit::{Seed, scaled};
 
 use crate::node::Server;
 

@@ -58,7 +58,7 @@ fn random_write(random: &mut Random, arity: usize) -> (u32, Op<'static>) {
 #[test]
 fn replicas_converge_whenever_each_adds_the_attributes() {
     let seed = Seed::of("replicas_converge_whenever_each_adds_the_attributes");
-    for round in 0..mnemon_sim::scaled(100, 1_000) {
+    for round in 0..mnemon_testkit::scaled(100, 1_000) {
         let (mut cluster, mut arities) = (Cluster::new(3, seed.random(round)), [FIRST_ARITY; 3]);
         cluster.nodes.iter().for_each(create);
         cluster.settle();

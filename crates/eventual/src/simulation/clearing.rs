@@ -98,7 +98,7 @@ fn writes_of_all_types_survive_an_earlier_clear_restore_or_deletion() {
     let rounds = std::env::var("MNEMON_ROUNDS")
         .ok()
         .and_then(|text| text.parse().ok())
-        .unwrap_or(mnemon_sim::scaled(100, 200));
+        .unwrap_or(mnemon_testkit::scaled(100, 200));
     for round in 0..rounds {
         let cluster = Cluster::new(3, seed.random(round));
         cluster.settle();

@@ -134,7 +134,7 @@ fn increments_with_and_without_an_initial_record_converge_around_a_deletion() {
         over_bytes_only: false,
     };
     let ops = [count_in_record("k", 1, None), delete("k"), without];
-    for round in 0..mnemon_sim::scaled(300, 2_000) {
+    for round in 0..mnemon_testkit::scaled(300, 2_000) {
         let mut cluster = Cluster::new(3, seed.random(round));
         cluster.nodes[0].run(RECORDS, if round % 4 == 0 { &ops[0] } else { &put }).unwrap();
         cluster.settle();

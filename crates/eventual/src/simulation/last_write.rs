@@ -120,7 +120,7 @@ impl History {
 /// Runs random histories and describes the first one after which a replica differs from the model.
 fn first_failure(seed: &Seed, bug: Option<Bug>) -> Option<String> {
     // The search for a planted bug ends at the first failure, so a short run does not limit it.
-    let default = if bug.is_some() { 300 } else { mnemon_sim::scaled(120, 300) };
+    let default = if bug.is_some() { 300 } else { mnemon_testkit::scaled(120, 300) };
     let rounds = std::env::var("MNEMON_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default);
     (0..rounds).find_map(|round| {
         let cluster = Cluster::new(3, seed.random(round));

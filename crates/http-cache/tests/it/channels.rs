@@ -128,7 +128,7 @@ async fn a_postgres_server_is_verified_against_sslrootcert() {
         .with_single_cert(vec![own.cert.der().clone()], key)
         .unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));
-    let place = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "sslrootcert");
+    let place = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "sslrootcert");
     std::fs::create_dir_all(&place).unwrap();
     let (cache, _node) = cache(HttpCache::builder()).await;
     for (root, mode, is_trusted) in

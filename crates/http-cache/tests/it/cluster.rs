@@ -12,7 +12,7 @@ const CALLERS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_origin_is_asked_once_for_the_callers_of_all_nodes() {
-    let place = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "shared-answers");
+    let place = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "shared-answers");
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
         let join = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());

@@ -15,7 +15,7 @@ async fn node(data: &Path) -> Node {
 
 /// A fresh directory for a test. It is removed when the test ends.
 fn directory(name: &str) -> PathBuf {
-    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
+    mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,7 @@ use futures_util::TryStreamExt as _;
 use mnemon::query::{Access, Pattern, Slot};
 use mnemon::testing::TestCluster;
 use mnemon::{Error, Filter, Find, Node, Placement, Setting, Table, TableBuilder};
-use mnemon_sim::{Random, Seed};
+use mnemon_testkit::{Random, Seed};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

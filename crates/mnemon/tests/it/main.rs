@@ -74,7 +74,7 @@ fn user(id: u32, name: &str, age: impl Into<Option<u8>>) -> User {
 
 /// A fresh directory for a test. It is removed when the test ends.
 fn directory(name: &str) -> PathBuf {
-    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
+    mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 async fn node() -> Node {

@@ -118,7 +118,7 @@ async fn use_table(table: Table<Visit>, first: u32, end: Arc<AtomicBool>) -> u32
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
     let nodes = cluster("partitioned_in_use", 3).await;
-    let rows: u32 = mnemon_sim::scaled(1_000, 3_000);
+    let rows: u32 = mnemon_testkit::scaled(1_000, 3_000);
     for (name, placement) in
         [("of_all", Placement::All), ("of_two", Placement::Count(2)), ("of_one", Placement::Local)]
     {
@@ -281,7 +281,7 @@ async fn every_node_hears_the_changes_of_all_partitions() {
 async fn a_partitioned_table_is_merged_while_in_use() {
     let nodes = cluster("united", 3).await;
     let table = visits(&nodes[0], Kind::OrderedSet).await;
-    let rows: u32 = mnemon_sim::scaled(600, 2_000);
+    let rows: u32 = mnemon_testkit::scaled(600, 2_000);
     for id in 0..rows {
         table.write(&visit(id)).await.unwrap();
     }

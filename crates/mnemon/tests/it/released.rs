@@ -9,7 +9,7 @@ use self::records::{Event, INVOICE_TABLES, Invoice, InvoiceId, SECRET, events, i
 
 async fn open_fixture(name: &str) -> Node {
     let data = crate::directory(name);
-    mnemon_sim::unpack_fixture("tests/fixtures/a1d9499a/data".as_ref(), &data);
+    mnemon_testkit::unpack_fixture("tests/fixtures/a1d9499a/data".as_ref(), &data);
     let node = Node::builder().name("n1").data(data).secret(SECRET);
     node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use mnemon::{Error, Kind, Record, Term};
-use mnemon_sim::{Random, Seed};
+use mnemon_testkit::{Random, Seed};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 

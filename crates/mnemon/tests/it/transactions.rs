@@ -10,7 +10,7 @@ use crate::{User, user};
 /// Starts a standalone node. When the suite is rerun with `MNEMON_TEST_LATE` set, starts a one-node cluster
 /// with replicated tables instead.
 async fn node() -> Node {
-    if !mnemon_sim::is_late() {
+    if !mnemon_testkit::is_late() {
         return crate::node().await;
     }
     let test = std::thread::current().name().unwrap().replace(':', "_");
@@ -19,7 +19,7 @@ async fn node() -> Node {
 
 #[test]
 fn all_of_these_hold_for_replicated_tables() {
-    mnemon_sim::run_again_late(&["transactions::"], &[]);
+    mnemon_testkit::run_again_late(&["transactions::"], &[]);
 }
 
 #[derive(Debug, PartialEq)]
@@ -262,7 +262,7 @@ async fn every_typed_operation_works_inside_a_transaction() {
 async fn the_tables_of_the_second_run_are_replicated() {
     let node = node().await;
     let accounts = node.create_table::<Account>("accounts").await.unwrap();
-    assert_eq!(accounts.dirty_write(&(1, 1)).is_err(), mnemon_sim::is_late());
+    assert_eq!(accounts.dirty_write(&(1, 1)).is_err(), mnemon_testkit::is_late());
 }
 
 #[tokio::test]

@@ -93,7 +93,8 @@ fn truncation_is_reported_except_at_record_boundaries() {
 fn damaged_byte_never_panics() {
     for place in 0..TABLES.len() {
         // A short run damages every byte once, and uses the masks in turn.
-        for sign in [0x01, 0x80, 0xFF].into_iter().cycle().skip(place % 3).take(mnemon_sim::scaled(1, 3)) {
+        for sign in [0x01, 0x80, 0xFF].into_iter().cycle().skip(place % 3).take(mnemon_testkit::scaled(1, 3))
+        {
             let mut bytes = TABLES.to_vec();
             bytes[place] ^= sign;
             // Any result is acceptable, because a changed byte in a name or number is still valid.

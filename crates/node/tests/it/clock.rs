@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_node::Node;
-use mnemon_sim::MachineClock;
+use mnemon_testkit::MachineClock;
 
 use crate::{assert_replies, get, place};
 

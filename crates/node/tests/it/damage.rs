@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use mnemon_backup::{Mode, RestorePlan};
 use mnemon_node::{Durability, Node, repair};
-use mnemon_sim::scaled;
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::scaled;
 
 use crate::{DEADLINE, place};
 

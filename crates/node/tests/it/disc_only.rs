@@ -5,11 +5,11 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
 use mnemon_node::{Node, repair};
-use mnemon_sim::scaled;
 use mnemon_store::Durability;
 use mnemon_table::schema::{AttributeType, Kind, Schema, Storage};
 use mnemon_table::{KeyRange, Table, TableError};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::scaled;
 
 use crate::{DEADLINE, place};
 

@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// An unused path for a node's data, removed when the test ends. The caller creates the directory if needed.
 fn place(name: &str) -> PathBuf {
-    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
+    mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 fn connect(addr: SocketAddr) -> TcpStream {

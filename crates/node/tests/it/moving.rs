@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
-use mnemon_sim::scaled;
 use mnemon_store::Durability;
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{Detail, Event, Reshape, Table, TableError, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
+use mnemon_testkit::scaled;
 
 use crate::DEADLINE;
 use crate::held::{FaultyCatalog, SYNC_WITHIN};

@@ -17,7 +17,7 @@ fn records(records: &[&str]) -> String {
 async fn assert_fixture_opens(name: &str) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1").join(name);
     let data = place(&format!("released-{name}"));
-    mnemon_sim::unpack_fixture(&fixture, &data);
+    mnemon_testkit::unpack_fixture(&fixture, &data);
     let ada = r#"{"id":1,"name":"Ada","age":37}"#;
     // The second start reads what the first has written.
     for start in 1..=2 {

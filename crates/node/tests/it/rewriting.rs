@@ -148,8 +148,8 @@ async fn a_table_moves_to_disc_and_back_and_its_schema_shows_it() {
     assert_eq!(found.size() as i64, ROWS + 1);
     let none = Catalog::local(Box::new(ManualClock::at(1)));
     let none = Arc::new(none);
-    none.create(old_shape().alter().storage(Storage::Ram).build().unwrap()).await.unwrap();
-    let refused = none.change_table_storage("t", Storage::Disc, Durability::Commit).await;
+    none.admin().create(old_shape().alter().storage(Storage::Ram).build().unwrap()).await.unwrap();
+    let refused = none.admin().change_table_storage("t", Storage::Disc, Durability::Commit).await;
     assert!(matches!(refused, Err(TableError::Unsupported { .. })), "{refused:?}");
 }
 

@@ -1,7 +1,7 @@
 //! The members and addresses that a replica reports to its links.
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::node::member;
 use super::{ELECTION_TICKS, Storm};

@@ -1,6 +1,6 @@
 //! How followers learn what was committed.
 
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::{Running, Storm};
 use crate::entry::Body;

@@ -5,8 +5,8 @@
 
 use std::task::{Context, Poll, Waker};
 
-use mnemon_sim::Seed;
 use mnemon_store::{CommitResult, Replica};
+use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
 

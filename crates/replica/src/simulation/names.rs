@@ -1,6 +1,6 @@
 //! The global names of a partitioned holder are released only after it has given them up.
 
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::{Storm, TICK_MS};
 use crate::engine::Input;

@@ -1,7 +1,7 @@
 //! A member that restarts from an older copy of its directory.
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
 use crate::entry::Body;

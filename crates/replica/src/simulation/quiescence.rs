@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::{Seed, scaled};
 use mnemon_store::{CommitResult, Replica, StoreError, Unsynced};
+use mnemon_testkit::{Seed, scaled};
 use tokio::sync::oneshot::Receiver as Awaited;
 
 use super::node::Running;
@@ -260,7 +260,7 @@ fn a_group_without_requests_sleeps_and_sends_nothing() {
 #[test]
 fn a_sleeping_group_serves_in_time_whatever_happens_to_a_member() {
     let seed = Seed::of("a_sleeping_group_serves_in_time_whatever_happens_to_a_member");
-    let cases = u64::from(mnemon_sim::cases(scaled(6, 20)));
+    let cases = u64::from(mnemon_testkit::cases(scaled(6, 20)));
     let (mut from_sleep, mut half_asleep, mut slowest) = (0, 0, 0);
     for number in 0..cases {
         let mut night = night(&seed, number);

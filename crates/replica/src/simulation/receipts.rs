@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use mnemon_platform::since_boot;
-use mnemon_sim::Seed;
 use mnemon_store::Replica;
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::TransactionId;
+use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
 use crate::survivors::Survivors;

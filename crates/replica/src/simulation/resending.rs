@@ -3,7 +3,7 @@
 use mnemon_store::Replica as _;
 use std::sync::atomic::Ordering;
 
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
 use crate::entry::Body;

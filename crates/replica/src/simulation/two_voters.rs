@@ -1,7 +1,7 @@
 //! Failover of a group with two voters during a membership change.
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::node::member;
 use super::{ELECTION_TICKS, Storm};

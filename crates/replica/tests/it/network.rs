@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use mnemon_disc::testing::FaultyDisc;
 use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing};
-use mnemon_sim::TableState;
 use mnemon_store::{Clock, Replica, Store, StoreConfig, SystemClock};
 use mnemon_table::Catalog;
+use mnemon_testkit::TableState;
 use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) const MEMBERS: [u64; 3] = [1, 2, 3];

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use mnemon_sim::{Random, Seed};
 use mnemon_store::Kind;
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Table, TableError, Transaction};
 use mnemon_term::{Record, Term, TermRef};
+use mnemon_testkit::{Random, Seed};
 use parking_lot::Mutex;
 
 use crate::network::{Group, MEMBERS, wait_until};

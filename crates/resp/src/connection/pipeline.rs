@@ -144,9 +144,9 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use mnemon_sim::{Late, Random, Seed};
     use mnemon_store::ManualClock;
     use mnemon_table::Catalog;
+    use mnemon_testkit::{Late, Random, Seed};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use crate::connection::Connection;

@@ -129,7 +129,7 @@ fn malformed(cause: impl std::fmt::Display) -> TableError {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

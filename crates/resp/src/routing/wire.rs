@@ -161,9 +161,9 @@ pub(super) fn take_reply(message: &mut &[u8]) -> Option<Answer> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
     use mnemon_table::TableError;
     use mnemon_table::router::{Outcome, Rejected};
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

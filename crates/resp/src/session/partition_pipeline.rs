@@ -180,9 +180,9 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::Late;
     use mnemon_store::SystemClock;
     use mnemon_table::TableError;
+    use mnemon_testkit::Late;
 
     use super::*;
     use crate::answer::Answer;

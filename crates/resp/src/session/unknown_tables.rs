@@ -80,8 +80,8 @@ impl Session {
 mod tests {
     use std::sync::Arc;
 
-    use mnemon_sim::Lagging;
     use mnemon_table::Catalog;
+    use mnemon_testkit::Lagging;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use crate::connection::Connection;

@@ -101,5 +101,5 @@ pub(crate) fn is_closed(stream: &mut impl Read) -> bool {
 pub(crate) fn serve(change: impl FnOnce(&mut ServerConfig)) -> Server {
     let mut config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     change(&mut config);
-    Server::bind(config, mnemon_sim::catalog(Box::new(SystemClock))).unwrap()
+    Server::bind(config, mnemon_testkit::catalog(Box::new(SystemClock))).unwrap()
 }

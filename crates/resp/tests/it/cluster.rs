@@ -17,7 +17,7 @@ pub(crate) fn on_a_follower(directory: &str, test: impl FnOnce(SocketAddr)) {
 
 /// Starts a cluster and passes its nodes to `test`. Without `replicates_all`, its databases are local.
 pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl FnOnce(&[Node])) {
-    let directory = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), directory);
+    let directory = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), directory);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
@@ -180,7 +180,7 @@ fn clients_of_all_nodes_add_to_one_hyperloglog_without_errors() {
 
 #[test]
 fn field_expiry_is_refused_below_its_format_level() {
-    let directory = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "field-expiry-level");
+    let directory = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "field-expiry-level");
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let any = ([127, 0, 0, 1], 0).into();
     let node = Node::builder().name("n1").data(directory.join("n1")).secret("of this test").resp(any);

@@ -16,9 +16,9 @@ use std::net::SocketAddr;
 
 use mnemon_resp::protocol::Reply;
 use mnemon_resp::{Server, ServerConfig};
-use mnemon_sim::conformance::Placement;
-use mnemon_sim::{Late, scaled};
 use mnemon_store::SystemClock;
+use mnemon_testkit::conformance::Placement;
+use mnemon_testkit::{Late, scaled};
 
 use crate::client::serve;
 use crate::cluster::on_a_follower;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mnemon_resp::protocol::ArgsBuf;
 use mnemon_resp::{Execution, Host, Session, Settings};
-use mnemon_sim::Triple;
 use mnemon_store::{ManualClock, StoreConfig};
+use mnemon_testkit::Triple;
 
 use crate::differential::commands::Random;
 

@@ -17,5 +17,5 @@ mod waiting;
 
 #[test]
 fn servers_do_the_same_where_commits_are_answered_later() {
-    mnemon_sim::run_again_late(&["server::", "clients::redis_rs"], &[]);
+    mnemon_testkit::run_again_late(&["server::", "clients::redis_rs"], &[]);
 }

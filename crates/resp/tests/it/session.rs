@@ -51,7 +51,7 @@ impl Node {
 
     fn with(settings: Settings) -> Self {
         let clock = Arc::new(ManualClock::at(START_MS));
-        let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
+        let catalog = mnemon_testkit::catalog(Box::new(clock.clone()));
         Self { host: Arc::new(Host::new(catalog.clone(), settings)), clock, catalog }
     }
 
@@ -127,7 +127,7 @@ fn sessions_do_the_same_where_commits_are_answered_later() {
     // and a table may briefly exceed its size limit.
     let local =
         ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound", "eviction::"];
-    mnemon_sim::run_again_late(&["session::"], &local);
+    mnemon_testkit::run_again_late(&["session::"], &local);
 }
 
 #[test]

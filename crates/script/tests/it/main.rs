@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use mnemon_script::{Calls, Interpreter, Limits, Script, ScriptError, Stop, Value, Words};
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 
 /// A server with `SET`, `GET` and `INCR`.
 #[derive(Default)]

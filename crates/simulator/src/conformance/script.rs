@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use mnemon_resp::protocol::Reply;
-use mnemon_sim::conformance::Deviation;
-use mnemon_sim::conformance::scripts::{self, Action, REPEAT_EVERY, REPLY_WITHIN, Script};
+use mnemon_testkit::conformance::Deviation;
+use mnemon_testkit::conformance::scripts::{self, Action, REPEAT_EVERY, REPLY_WITHIN, Script};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@
 //! within a run, and combinations occur that a uniform choice would almost never produce.
 
 use clap::ValueEnum as _;
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 
 use super::{
     Copies, Placement, PlannedFault, PlannedOperation, Scenario, Settings, Storage, Sweep, TableSpec, Target,

@@ -1,6 +1,6 @@
 //! Sweeps: one kind of operation, and one fault that is injected at each of its steps on each node in turn.
 
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 
 use super::{PlannedFault, Scenario, Target, Trigger, generate};
 use crate::faults::Fault;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mnemon_http::api::Changes;
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 use tokio::time::sleep;
 
 use super::steps::{OBSERVER, retry};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon_http::api::{Change, Changes};
 use mnemon_resp::protocol::Reply;
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use serde_json::json;
 use tokio::time::sleep;
 

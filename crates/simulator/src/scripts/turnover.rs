@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mnemon_http::api::Placement;
-use mnemon_sim::scaled;
 use mnemon_store::group::slot_of;
+use mnemon_testkit::scaled;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_resp::protocol::Reply;
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 use tokio::time::{sleep, timeout};
 
 use super::latency::slowest_write_during;

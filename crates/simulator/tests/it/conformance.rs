@@ -1,6 +1,6 @@
 //! The short form of the conformance suite.
 
-use mnemon_sim::conformance::Placement;
+use mnemon_testkit::conformance::Placement;
 
 use crate::runner;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mnemon_sim::scaled;
 use mnemon_simulator::scenario::Sweep;
 use mnemon_simulator::{Fault, Operation, Scenario, Summary};
+use mnemon_testkit::scaled;
 
 use crate::{assert_no_failures, runner};
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mnemon_sim::MachineClock;
 use mnemon_store::clock::GroupTime;
 use mnemon_store::{
     Clock, ClockEvent, ClockStatus, Expiry, Kind, ManualClock, Op, Scan, Store, StoreConfig, TableId,
     TableOptions, When,
 };
+use mnemon_testkit::MachineClock;
 
 const DAY: u64 = 86_400_000;
 const A_DAY: i64 = DAY as i64;

@@ -6,11 +6,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use mnemon_sim::{Random, Seed, TableState, Triple, scaled};
 use mnemon_store::{
     Batch, Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink,
     Source, Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::{Random, Seed, TableState, Triple, scaled};
 use parking_lot::Mutex;
 
 use crate::CORES;

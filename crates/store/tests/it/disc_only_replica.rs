@@ -7,12 +7,12 @@ use std::sync::Arc;
 use mnemon_disc::DataDirectory;
 use mnemon_disc::checkpoint::CheckpointOptions;
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
-use mnemon_sim::{Seed, TableState};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, SchemaJob, Store, StoreConfig, TableId,
     TableOp, TableOptions, When,
 };
 use mnemon_term::{Record, Term};
+use mnemon_testkit::{Seed, TableState};
 
 use crate::step::record;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_sim::{Random, Seed, Triple};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Snapshot, StoreConfig,
     StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::{Random, Seed, Triple};
 
 const TABLES: [TableId; 3] = [TableId(3), TableId(4), TableId(5)];
 const KEYS: u64 = 12;

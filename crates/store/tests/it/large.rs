@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_sim::{Random, Seed};
 use mnemon_store::{
     Cause, Commit, Expiry, Kind, ManualClock, Op, Outcome, Row, Snapshot, Store, StoreConfig, TableId,
     TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::{Random, Seed};
 
 const TABLE: TableId = TableId(1);
 const KEYS: [&[u8]; 3] = [b"a", b"b", b"c"];

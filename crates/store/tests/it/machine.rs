@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use mnemon_disc::testing::MemoryTrees;
-use mnemon_sim::{Late, TableState, Triple, block_on};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig,
     StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::{Late, TableState, Triple, block_on};
 
 use crate::model::{Answer, Model, ModelRow, Rows, index, live};
 use crate::step::{CheckStep, START_MS, Step, record};

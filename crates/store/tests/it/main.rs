@@ -26,8 +26,8 @@ mod walk;
 mod watcher;
 
 use machine::{Machine, Shape};
-use mnemon_sim::{cases, scaled};
 use mnemon_store::Kind;
+use mnemon_testkit::{cases, scaled};
 use parking_lot::RwLock;
 use proptest::collection::vec;
 use proptest::prelude::*;

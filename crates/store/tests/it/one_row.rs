@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use mnemon_sim::{Random, Seed, TableState};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig,
     TableId, TableOp, TableOptions, TableReplica, When,
 };
 use mnemon_term::{Record, Term};
+use mnemon_testkit::{Random, Seed, TableState};
 
 use crate::watcher::Inbox;
 

@@ -16,13 +16,13 @@ use std::time::Duration;
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, LogConfig};
-use mnemon_sim::TableState;
 use mnemon_store::collection::End;
 use mnemon_store::op::{ListStep, NewId, StreamStep};
 use mnemon_store::{
     Clock, Commit, Durability, Expiry, Kind, LocalReplica, Op, Replica, Row, SchemaChange, Store,
     StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::TableState;
 use parking_lot::{Mutex, RwLock};
 use proptest::prelude::*;
 

@@ -3,11 +3,11 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use mnemon_sim::Triple;
 use mnemon_store::{
     Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Source, Store, StoreConfig, TableId,
     TableOp, TableOptions, TableReplica, When,
 };
+use mnemon_testkit::Triple;
 
 const TABLE: TableId = TableId(1);
 

@@ -289,7 +289,7 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::{pin_json, pin_json_text};
+    use mnemon_testkit::formats::{pin_json, pin_json_text};
 
     use super::*;
     use crate::schema::{Placement, Storage};

@@ -232,7 +232,7 @@ impl Schema {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_json_text;
+    use mnemon_testkit::formats::pin_json_text;
 
     use super::*;
 

@@ -7,9 +7,7 @@
 use mnemon_store::{Kind, TableId};
 use serde::{Deserialize, Serialize};
 
-use super::encoding::{
-    FIRST_NUMBER, FIRST_SHARED_NUMBER, database_number, parent_of, partition_name, partition_number,
-};
+use super::encoding::{FIRST_NUMBER, FIRST_SHARED_NUMBER, database_number, partition_name, partition_number};
 use crate::error::TableError;
 use crate::schema::{
     Attribute, AttributeType, Consistency, MAX_PARTITIONS, PARTITION, Placement, Schema, SchemaBuilder,
@@ -243,6 +241,7 @@ impl Partitioned {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::directory::encoding::parent_of;
     use crate::directory::new_table;
 
     #[test]

@@ -57,7 +57,7 @@ pub(crate) struct Definition {
     pub(crate) migrations: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) annotation: Option<String>,
-    /// The random ID of the last job that reshaped the table in its own group: see `catalog/migration/reshaping.rs`.
+    /// The random ID of the last job that reshaped the table in its own group: see `admin/migration/reshaping.rs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reshaped_by: Option<u64>,
     /// The collations of the first attributes. The remaining ones are plain.
@@ -228,7 +228,7 @@ fn check_partitions(definition: &Definition) -> Result<(), TableError> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::{pin_json, pin_postcard};
+    use mnemon_testkit::formats::{pin_json, pin_postcard};
 
     use super::*;
     use crate::schema::{AttributeType, SchemaBuilder};

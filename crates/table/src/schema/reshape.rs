@@ -66,6 +66,6 @@ mod tests {
     #[test]
     fn the_encoding_is_pinned() {
         let reshape = Reshape(vec![Column::Old(1), Column::Constant(Term::Int(2))]);
-        mnemon_sim::formats::pin_bytes("reshape", &reshape.encode().unwrap());
+        mnemon_testkit::formats::pin_bytes("reshape", &reshape.encode().unwrap());
     }
 }

@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use mnemon_sim::Late;
 use mnemon_store::{Cause, Check, CommitResult, ManualClock, Op, TableOp};
 use mnemon_table::schema::{AccessMode, AttributeType, Schema, SchemaBuilder};
 use mnemon_table::{Catalog, Reshape, Table, TableError};
 use mnemon_term::{Record, RecordRef, Term};
+use mnemon_testkit::Late;
 
 const BOUND: u64 = 100;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_sim::{Seed, TableState, Triple, cases};
 use mnemon_store::{Cause, Kind, ManualClock, Row};
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Detail, Event, Subscription, Table};
 use mnemon_term::{Record, RecordRef, Term};
+use mnemon_testkit::{Seed, TableState, Triple, cases};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

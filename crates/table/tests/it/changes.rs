@@ -22,7 +22,7 @@ fn shape(names: &[&str], kind: Kind) -> Schema {
 
 async fn filled(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(1_000));
-    let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
+    let catalog = mnemon_testkit::catalog(Box::new(clock.clone()));
     let table = catalog.admin().create(shape(&["id", "age", "name"], kind)).await.unwrap();
     for id in 0..ROWS {
         let record = Record::new([TermRef::from(id), TermRef::from(id % 7), TermRef::from("x")]).unwrap();

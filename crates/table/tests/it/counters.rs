@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mnemon_sim::Triple;
 use mnemon_store::{Kind, ManualClock, StoreConfig};
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError};
 use mnemon_term::{Record, Term, TermRef};
+use mnemon_testkit::Triple;
 
 use crate::CORES;
 

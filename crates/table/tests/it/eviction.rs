@@ -74,7 +74,7 @@ async fn write_hot(table: &Table) {
 
 /// Counts the hot records that survive the insertion of many records that are never read.
 async fn left(kind: Kind, read: Read) -> i64 {
-    let catalog = mnemon_sim::catalog(Box::new(ManualClock::at(1)));
+    let catalog = mnemon_testkit::catalog(Box::new(ManualClock::at(1)));
     let schema = Schema::builder("cache").kind(kind).max_entries(BOUND as u64).index("group");
     let schema = schema.attribute("id", AttributeType::Any).attribute("group", AttributeType::Any);
     let table = catalog.admin().create(schema.build().unwrap()).await.unwrap();

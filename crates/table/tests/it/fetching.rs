@@ -20,7 +20,7 @@ fn key() -> Term {
 
 async fn pages(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(1_000));
-    let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
+    let catalog = mnemon_testkit::catalog(Box::new(clock.clone()));
     let schema = Schema::builder("pages").kind(kind).attribute("url", AttributeType::Any);
     let table =
         catalog.admin().create(schema.attribute("body", AttributeType::Any).build().unwrap()).await.unwrap();

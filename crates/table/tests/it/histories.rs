@@ -4,14 +4,14 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use mnemon_sim::history::{Attempt, Cell, Read};
-use mnemon_sim::serializability::{State, Summary, check};
-use mnemon_sim::{History, Random, Seed, Triple, scaled};
 use mnemon_store::{Kind, ManualClock, StoreConfig};
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Catalog, KeyRange, Object, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term};
+use mnemon_testkit::history::{Attempt, Cell, Read};
+use mnemon_testkit::serializability::{State, Summary, check};
+use mnemon_testkit::{History, Random, Seed, Triple, scaled};
 use parking_lot::Mutex;
 
 use crate::CORES;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use mnemon_sim::{Random, Seed, scaled};
 use mnemon_store::{Kind, ManualClock};
 use mnemon_table::join::{AttributeRef, Expression, Function, Input, Join, SortKey};
 use mnemon_table::query::{Condition, Query, Test};
 use mnemon_table::schema::{Schema, parse_attributes};
 use mnemon_table::{Catalog, Table, TableError, Transaction};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::{Random, Seed, scaled};
 
 /// Only `indexed` has an index, and `serial` is a record's position in the order of writing.
 const NAMES: [&str; 4] = ["key", "indexed", "plain", "serial"];

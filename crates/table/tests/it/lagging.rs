@@ -1,7 +1,7 @@
 //! Lookups on a node that has not applied the creation of a table.
 
-use mnemon_sim::Lagging;
 use mnemon_table::TableError;
+use mnemon_testkit::Lagging;
 
 #[tokio::test]
 async fn opening_an_unknown_table_catches_up_with_the_main_group() {

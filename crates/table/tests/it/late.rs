@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use mnemon_sim::Pause;
 use mnemon_store::Kind;
 use mnemon_table::schema::{AccessMode, AttributeType, Schema};
 use mnemon_table::{Catalog, Detail, Reshape, Table, TableError};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::Pause;
 
 fn shape(names: &[&str], kind: Kind) -> Schema {
     let builder = names

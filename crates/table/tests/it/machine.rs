@@ -4,10 +4,10 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use mnemon_sim::Triple;
 use mnemon_store::{Kind, ManualClock, OpError};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
+use mnemon_testkit::Triple;
 use parking_lot::Mutex;
 
 use crate::ask::{assert_answer, read_async, read_dirty, within};

@@ -26,7 +26,7 @@ mod transfers;
 mod turns;
 
 use machine::{Machine, Shape};
-use mnemon_sim::{cases, scaled};
+use mnemon_testkit::{cases, scaled};
 use parking_lot::RwLock;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -39,7 +39,7 @@ static CORES: RwLock<()> = RwLock::new(());
 #[test]
 fn tables_behave_the_same_with_asynchronous_commits() {
     let _beside_others = CORES.read();
-    mnemon_sim::run_again_late(&["changes::", "eviction::", "fetching::", "turns::"], &[]);
+    mnemon_testkit::run_again_late(&["changes::", "eviction::", "fetching::", "turns::"], &[]);
 }
 
 fn shape() -> impl Strategy<Value = Shape> {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 
-use mnemon_sim::Triple;
 use mnemon_store::{Collection, Kind, ManualClock, Row};
 use mnemon_table::query::Query;
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Detail, Event, Table, TableError};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::Triple;
 
 fn record(key: i64, value: i64) -> Record {
     Record::new(&[Term::Int(key), Term::Int(value)]).expect("flat")

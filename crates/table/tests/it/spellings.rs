@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use mnemon_sim::cases;
 use mnemon_store::{Expiry, Kind, ManualClock, Op, TableOp, When};
 use mnemon_table::query::{Condition, Pattern, Query, Slot, Test};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Catalog, Search, Table, TableError};
 use mnemon_term::{Record, Term};
+use mnemon_testkit::cases;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::{Triple, scaled};
 use mnemon_store::{Cause, Clock, Expiry, Kind, ManualClock, Op, TableOp, When};
 use mnemon_table::query::Query;
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError, Transaction};
 use mnemon_term::{Record, Term, TermRef};
+use mnemon_testkit::{Triple, scaled};
 use parking_lot::Mutex;
 
 use crate::CORES;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::{Random, Seed, Triple, scaled};
 use mnemon_store::{Kind, ManualClock, StoreConfig};
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Catalog, Object, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
+use mnemon_testkit::{Random, Seed, Triple, scaled};
 
 use crate::CORES;
 

@@ -40,7 +40,7 @@ struct Rows {
 impl Rows {
     async fn new(kind: Kind) -> Arc<Self> {
         let clock = Arc::new(ManualClock::at(1));
-        let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
+        let catalog = mnemon_testkit::catalog(Box::new(clock.clone()));
         let table = catalog.admin().create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
         let (done, runs, written) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
         Arc::new(Self { catalog, table, clock, done, runs, written })

@@ -1,7 +1,7 @@
 //! Eviction and client-side caching. They change the state of a whole node, so the placements take turns.
 
 use mnemon::Node;
-use mnemon_sim::conformance::{FrontEnd, Placement};
+use mnemon_testkit::conformance::{FrontEnd, Placement};
 
 use super::clients::{self, Client, Resp};
 use super::nodes::{Nodes, Site};

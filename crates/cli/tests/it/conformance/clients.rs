@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use mnemon::Node;
-use mnemon_sim::conformance::{Deviation, FrontEnd, scripts};
 use mnemon_table::database_number;
+use mnemon_testkit::conformance::{Deviation, FrontEnd, scripts};
 use parking_lot::Mutex;
 use redis::Value;
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use mnemon_sim::conformance::{FrontEnd, Placement, limitations};
+use mnemon_testkit::conformance::{FrontEnd, Placement, limitations};
 
 use super::{Feature, features};
 

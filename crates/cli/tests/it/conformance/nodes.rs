@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon::Node;
 use mnemon::erlang::{Cookie, ErlangConfig};
-use mnemon_sim::conformance::{FrontEnd, Placement};
 use mnemon_table::{Partitioned, database_number};
+use mnemon_testkit::conformance::{FrontEnd, Placement};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon::{Error, Event, Load, OnDifference, Table};
-use mnemon_sim::conformance::{Deviation, FrontEnd};
+use mnemon_testkit::conformance::{Deviation, FrontEnd};
 use serde::{Deserialize, Serialize};
 
 use super::nodes::Site;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 
-use mnemon_sim::conformance::scripts::{self, Action, REPEAT_EVERY, REPLY_WITHIN, Script};
-use mnemon_sim::conformance::{self, Deviation, FrontEnd};
+use mnemon_testkit::conformance::scripts::{self, Action, REPEAT_EVERY, REPLY_WITHIN, Script};
+use mnemon_testkit::conformance::{self, Deviation, FrontEnd};
 
 use super::clients::{self, Client};
 use super::nodes::Site;

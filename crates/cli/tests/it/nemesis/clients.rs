@@ -1,6 +1,6 @@
 //! The clients: one writer for each register, and readers that check all registers.
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use redis::{Connection, Value};
 
 use super::nodes::{NODES, Nodes, name};

@@ -6,7 +6,7 @@ use std::ops::{Bound, RangeBounds as _};
 
 use chrono::{DateTime, FixedOffset, Utc};
 use mnemon::{KeyRange, Kind, Node, Record, Term};
-use mnemon_sim::{Random, Seed};
+use mnemon_testkit::{Random, Seed};
 use rust_decimal::Decimal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

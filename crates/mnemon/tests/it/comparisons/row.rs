@@ -9,7 +9,7 @@ use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, Utc};
 use futures_util::future::LocalBoxFuture;
 use mnemon::join::{Pairs, max, min};
 use mnemon::{Filter, Find, Record, Table};
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, FixedOffset, Utc};
-use mnemon_sim::Random;
+use mnemon_testkit::Random;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 //! A refusal is expected only if the placement, the commands and the error all match one limitation.
 
 use mnemon_resp::protocol::Reply;
-use mnemon_sim::conformance::{Placement, limitations};
+use mnemon_testkit::conformance::{Placement, limitations};
 
 use super::Command;
 use super::commands::{TAGS, called};

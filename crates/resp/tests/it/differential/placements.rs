@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mnemon_resp::protocol::Reply;
-use mnemon_sim::conformance::Placement;
 use mnemon_table::Catalog;
+use mnemon_testkit::conformance::Placement;
 
 use super::redis::Redis;
 use super::{compare_with_redis, seed};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use mnemon_resp::protocol::ArgsBuf;
 use mnemon_resp::{Execution, Host, Session, Settings};
-use mnemon_sim::Late;
 use mnemon_store::ManualClock;
+use mnemon_testkit::Late;
 
 use super::{Client, START_MS, check, runtime};
 

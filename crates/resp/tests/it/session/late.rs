@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use mnemon_resp::{Host, Session, Settings};
-use mnemon_sim::Pause;
 use mnemon_table::Catalog;
+use mnemon_testkit::Pause;
 
 use super::Client;
 

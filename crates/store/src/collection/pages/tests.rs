@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_sim::scaled;
+use mnemon_testkit::scaled;
 use proptest::prelude::*;
 
 use super::*;

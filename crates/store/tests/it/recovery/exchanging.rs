@@ -1,6 +1,6 @@
 //! Swaps of disk-backed tables, combined with power failures and damaged checkpoints.
 
-use mnemon_sim::{Random, Seed};
+use mnemon_testkit::{Random, Seed};
 
 use super::*;
 

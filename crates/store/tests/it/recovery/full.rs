@@ -1,6 +1,6 @@
 //! Checkpoints on a full disk.
 
-use mnemon_sim::Seed;
+use mnemon_testkit::Seed;
 
 use super::exchanging::{TABLES, all, commit, filled, start};
 use super::*;

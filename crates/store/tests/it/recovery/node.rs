@@ -7,11 +7,11 @@ use mnemon_disc::log::Workers;
 use mnemon_disc::testing::{FaultyDisc, MemoryTrees};
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
-use mnemon_sim::TableState;
 use mnemon_store::{
     Commit, Durability, IndexId, Kind, LocalReplica, ManualClock, Recovered, Replica, SchemaChange, Store,
     StoreConfig, StoreError, TableOp, TableOptions, TableReplica,
 };
+use mnemon_testkit::TableState;
 
 use super::{PENDING_BYTES, SYNC_TIMEOUT, TABLE};
 use crate::step::{START_MS, Step};

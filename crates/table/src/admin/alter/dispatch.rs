@@ -4,7 +4,6 @@ use mnemon_control::FormatLevel;
 
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::catalog::Catalog;
 use crate::directory::check_whole;
 use crate::error::TableError;
 use crate::router::remote::{Alteration, Reply, Request};
@@ -96,6 +95,7 @@ mod tests {
     use mnemon_store::SystemClock;
 
     use super::*;
+    use crate::catalog::Catalog;
 
     #[tokio::test]
     async fn a_change_that_loses_its_replica_is_forwarded() {

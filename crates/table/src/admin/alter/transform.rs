@@ -6,7 +6,7 @@
 //! shapes. A disk-only table may not fit in memory, so it is instead copied page by page into a new table.
 //! Finally the new schema is activated, and transactions that began under the old one are retried.
 //!
-//! A replicated table is transformed by a migration instead (`catalog/migration.rs`), and stays writable.
+//! A replicated table is transformed by a migration instead (`admin/migration.rs`), and stays writable.
 
 use std::sync::Arc;
 
@@ -20,7 +20,6 @@ use mnemon_term::{Record, RecordRef};
 use super::moving::RowMapping;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::router::remote::Alteration;
 use crate::schema::{Reshape, Schema, Storage};
@@ -434,6 +433,7 @@ mod tests {
     use mnemon_term::{Term, TermRef};
 
     use super::*;
+    use crate::catalog::Catalog;
     use crate::query::Query;
     use crate::schema::AttributeType;
 

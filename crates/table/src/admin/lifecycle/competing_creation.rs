@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -115,6 +114,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::catalog::Catalog;
 
     fn schema() -> Schema {
         Schema::builder("t").build().unwrap()

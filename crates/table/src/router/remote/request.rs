@@ -42,7 +42,7 @@ pub(crate) enum Request {
     Alter(Alteration),
     /// Returns the current schema, unless a restore has locked the table.
     Definition,
-    /// Fences the rows: see `catalog/fencing.rs`.
+    /// Fences the rows: see `admin/migration/fencing.rs`.
     Fence(Fence, FencePurpose),
     /// Opens a stream of rows: see `row_stream.rs`.
     OpenStream {
@@ -84,9 +84,9 @@ pub(crate) enum Request {
     Close {
         session: u64,
     },
-    /// Gives a partition the current settings of its table: see `catalog/partition_settings.rs`.
+    /// Gives a partition the current settings of its table: see `admin/alter/partition_settings.rs`.
     ApplySettings,
-    /// Reserves new rows with this schema, as JSON: see `catalog/migration/staging.rs`.
+    /// Reserves new rows with this schema, as JSON: see `admin/migration/staging.rs`.
     OpenStaging(#[serde(with = "serde_bytes")] Vec<u8>),
     Stage {
         session: u64,
@@ -404,7 +404,7 @@ pub(crate) enum StagingStep {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_record;
+    use mnemon_testkit::formats::pin_record;
 
     use super::*;
 

@@ -61,7 +61,7 @@ async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
 #[test]
 fn the_encoding_is_pinned() {
     let put = encode(&RowChange::Put(Row::bytes(1, Some(2), b"key", b"value")), Vec::new()).unwrap();
-    mnemon_sim::formats::pin_bytes(
+    mnemon_testkit::formats::pin_bytes(
         "row_stream",
         &encode(&RowChange::Delete(b"gone"[..].into()), put).unwrap(),
     );

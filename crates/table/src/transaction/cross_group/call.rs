@@ -229,7 +229,7 @@ impl Call for GroupCall<'_> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_postcard;
+    use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
 

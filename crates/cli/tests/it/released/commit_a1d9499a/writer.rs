@@ -46,7 +46,7 @@ fn write_the_fixture() {
     kill_during_job_and_transaction(nodes, &machines[2]);
     for name in NODES {
         drop(fs::remove_dir_all(fixture(COMMIT, name)));
-        mnemon_sim::pack_fixture(&place.join(name), &fixture(COMMIT, name));
+        mnemon_testkit::pack_fixture(&place.join(name), &fixture(COMMIT, name));
     }
 }
 

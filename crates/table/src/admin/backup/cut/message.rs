@@ -84,7 +84,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_record;
+    use mnemon_testkit::formats::pin_record;
 
     use super::*;
 

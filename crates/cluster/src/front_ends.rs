@@ -1,0 +1,59 @@
+//! The servers of a node, to which the cluster passes the requests that other nodes send for them.
+
+#[cfg(feature = "api")]
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use mnemon_table::router::Protocol;
+
+/// The server for Redis clients.
+pub trait ClientServer: Send + Sync {
+    /// The port for Redis Cluster clients, if there is one.
+    fn cluster_port(&self) -> Option<u16>;
+
+    /// The port for Sentinel clients, if there is one.
+    fn sentinel_port(&self) -> Option<u16>;
+
+    /// Runs forwarded commands, and returns their encoded replies. Returns `None` if it has not run them.
+    fn serve<'f>(
+        &self,
+        protocol: Protocol,
+        request: &'f [u8],
+        max_bytes: usize,
+    ) -> BoxFuture<'f, Option<Vec<u8>>>;
+
+    /// Receives the nodes that Sentinel clients can use, and whether this node is cut off from the majority.
+    fn set_sentinel_nodes(&self, nodes: Vec<ClientAddress>, is_cut_off: bool);
+}
+
+/// Where clients reach a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientAddress {
+    /// The node's ID.
+    pub node: u128,
+    /// The host at which the other nodes reach it.
+    pub host: String,
+    /// The port of its server.
+    pub port: u16,
+    /// Whether it is this node.
+    pub is_this: bool,
+}
+
+/// The server for operators.
+#[cfg(feature = "api")]
+pub trait OperatorServer: Send + Sync {
+    /// Replies to a query about this node.
+    fn answer(self: Arc<Self>, question: String) -> BoxFuture<'static, Result<String, mnemon_api::Failure>>;
+
+    /// Records the alarms of another member. Returns `None` if it cannot parse them. May write to disk.
+    fn receive_alarms(&self, update: &str) -> Option<NodeReport>;
+}
+
+/// What a node tells the others about itself, together with its alarms.
+#[derive(Clone, Debug, Default)]
+pub struct NodeReport {
+    /// The command that starts it, or empty if that is not configured.
+    pub start: String,
+    /// The digest of its users. `None` for a node without users to compare.
+    pub users: Option<String>,
+}

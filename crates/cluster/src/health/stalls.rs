@@ -1,0 +1,59 @@
+//! Takes a node out of service when its disk stalls. Its links keep working, so it announces the stall itself.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use mnemon_api::Alarm;
+use mnemon_disc::volume;
+use mnemon_links::NodeId;
+use tokio::time::sleep;
+
+use super::Health;
+use crate::network::wire::Request;
+use crate::replicas::failover::hand_over;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// A node announces a stall well before it becomes unready, so that it knows by then whether the others have one too.
+const ANNOUNCE_AFTER: Duration = Duration::from_millis(2_500);
+
+impl Health {
+    /// Runs until the node stops.
+    pub(crate) async fn announce_stalls(self) {
+        loop {
+            sleep(CHECK_EVERY).await;
+            if volume::current().stalled_for() >= ANNOUNCE_AFTER {
+                self.peers.stalled.add(self.peers.own());
+                self.controller.announce(&Request::Stalled, CHECK_EVERY).await;
+                let copies = self.copies.all();
+                join_all(Vec::from_iter(copies.iter().map(hand_over))).await;
+            }
+        }
+    }
+
+    /// Why this node is not ready, if its disk has stalled and clients would fare better on the others.
+    pub(super) fn own_stall(&self) -> Option<String> {
+        volume::describe_stall().filter(|_| {
+            let members = self.copies.members();
+            let stalled = members.iter().filter(|member| self.peers.stalled.has(NodeId(member.node)));
+            members.len() <= 1 || 2 * stalled.count() <= members.len()
+        })
+    }
+
+    pub(super) fn stall_alarms(&self) -> Vec<Alarm> {
+        let stalled =
+            self.copies.members().into_iter().filter(|member| self.peers.stalled.has(NodeId(member.node)));
+        let alarms = stalled.map(|member| Alarm {
+            name: "disc_stalled".to_owned(),
+            text: format!(
+                "the disk of {} has stopped completing syncs, so its replicas on disk take no part in writes",
+                member.name
+            ),
+            subject: member.name,
+            cure: "Check that node's volume. Stop no other node until it has recovered or been replaced."
+                .to_owned(),
+            ..Alarm::default()
+        });
+        alarms.collect()
+    }
+}

@@ -1,0 +1,100 @@
+//! Disposable nodes, whose data directories need not outlast them. They leave when they stop, and the leader
+//! removes dead members.
+//!
+//! Invariant: a member is removed only while each of its tables has enough current replicas on other nodes.
+
+use std::time::Duration;
+
+use mnemon_api::{ErrorCode, Group};
+use mnemon_links::NodeId;
+use mnemon_store::Group as _;
+use tokio::time::{Instant, sleep};
+
+use crate::health::status::ClusterStatus;
+
+/// The default time for which a disposable node may be absent.
+pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(15);
+/// A stopping node gives up leaving after this time.
+const LEAVE_WITHIN: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether removing a node may lose rows of a group. Below format level 16, a moving group names only its new nodes, so
+/// its rows may be on any other node until one of them is current.
+fn may_need(group: &Group, node: &str) -> bool {
+    group.depends_on(node) || !group.up.is_empty() && group.up == group.catching_up
+}
+
+impl ClusterStatus {
+    /// Removes lost members whenever this node leads the main group. Runs until the node stops.
+    pub(crate) async fn remove_lost_members(self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.present().is_ok_and(|main| main.is_leader()) {
+                self.remove_absent().await;
+            }
+        }
+    }
+
+    async fn remove_absent(&self) {
+        for member in self.members() {
+            let (node, absence) = (member.name, self.peers.absence(NodeId(member.node)));
+            if absence.is_none_or(|absence| absence.since.elapsed() < self.controller.replace_after)
+                || self.probed_placement().await.iter().any(|group| may_need(group, &node))
+            {
+                continue;
+            }
+            match self.forget(&node).await {
+                Ok(()) => tracing::warn!(node, "removed an absent node from the cluster"),
+                Err(failure) => {
+                    tracing::debug!(node, cause = failure.message, "cannot remove an absent node yet")
+                }
+            }
+        }
+    }
+
+    /// Leaves the cluster if another node can continue it. A dead member delays this until it is removed, because
+    /// the remaining nodes could otherwise lose their quorum.
+    pub(crate) async fn leave_before_stopping(&self) {
+        let until = Instant::now() + LEAVE_WITHIN;
+        while let Err(failure) = self.leave().await {
+            let is_transient = matches!(
+                failure.code(),
+                Some(ErrorCode::Moving | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown)
+            );
+            if !is_transient || !self.has_successor() || Instant::now() >= until {
+                return tracing::warn!(cause = failure.message, "stopping without leaving the cluster");
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Whether the cluster works, and has another node that is not about to stop.
+    fn has_successor(&self) -> bool {
+        let peers = &self.peers;
+        let stays = |node: NodeId| {
+            node != peers.own()
+                && peers.can_reach(node)
+                && !self.controller.is_leaving(node)
+                && !peers.stopping.has(node)
+        };
+        self.failure().is_none() && self.members().iter().any(|member| stays(NodeId(member.node)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_needs_its_former_node_until_a_new_one_has_the_rows() {
+        let moved_to_n2 = |catching_up: &[&str]| {
+            let group = serde_json::json!({"tables": ["t"], "nodes": ["n2"], "up": ["n2"], "catching_up": catching_up});
+            serde_json::from_value::<Group>(group).unwrap()
+        };
+        assert!(may_need(&moved_to_n2(&["n2"]), "n1"));
+        assert!(!may_need(&moved_to_n2(&[]), "n1"));
+        let from_n1 = Group { sources: vec!["n1".to_owned()], ..moved_to_n2(&[]) };
+        assert!(!may_need(&from_n1, "n1"));
+        assert!(may_need(&Group { up: Vec::new(), ..from_n1 }, "n1"), "n2 may have failed without the rows");
+    }
+}

@@ -1,0 +1,107 @@
+//! Raises the cluster's [`FormatLevel`] to the highest one that all members support.
+//!
+//! Members announce their level on request instead of in the log, because older ones could not read such an entry.
+//! Once a node has applied a level, its links refuse nodes that do not support it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_control::FormatLevel;
+use mnemon_links::NodeId;
+use mnemon_replica::{Member, RaftReplica};
+use mnemon_store::{Group as _, Replica as _, StoreError};
+use mnemon_table::TableError;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::{State, announce};
+use crate::error::Error;
+use crate::network::peers::Peers;
+use crate::network::wire::{Reply, Request, decode, encode};
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const RAISE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The highest level that this node announces, given its `max_format_level` setting.
+pub(crate) fn highest_level(setting: Option<u16>) -> Result<FormatLevel, Error> {
+    let level = setting.map_or(FormatLevel::NEWEST, FormatLevel).min(FormatLevel::NEWEST);
+    if level < FormatLevel::OLDEST {
+        let oldest = FormatLevel::OLDEST;
+        return Err(Error::Cluster(format!("max_format_level is {level}, but must be at least {oldest}")));
+    }
+    Ok(level)
+}
+
+/// Applies the committed level to the links, and raises it on the leader. Stops the node if it does not support it.
+pub(crate) async fn follow(peers: Arc<Peers>, main: Arc<RaftReplica>, state: watch::Sender<State>) {
+    let (mut status, highest) = (main.status(), peers.highest_level);
+    loop {
+        let level = status.borrow_and_update().level;
+        if level > highest {
+            let cause = format!(
+                "the cluster uses format level {level}, but this node accepts at most {highest}; upgrade it, or \
+                 raise its max_format_level"
+            );
+            return announce(&state, State::Removed(cause));
+        }
+        peers.links().set_levels(level.0, highest.0);
+        let may_raise = level < highest && main.is_leader();
+        if may_raise && let Err(cause) = raise(&peers, &main).await {
+            tracing::debug!(%cause, "could not raise the format level; will retry");
+        }
+        tokio::select! {
+            changed = status.changed() => if changed.is_err() {
+                return;
+            },
+            () = tokio::time::sleep(RAISE_INTERVAL), if may_raise => {}
+        }
+    }
+}
+
+/// Succeeds if the cluster has reached `level`, or can be raised to it now.
+pub(crate) async fn require(
+    peers: &Arc<Peers>,
+    main: &RaftReplica,
+    level: FormatLevel,
+) -> Result<(), TableError> {
+    let is_reached = || main.status().borrow().level >= level;
+    if is_reached() {
+        return Ok(());
+    }
+    main.read().await?;
+    let mut lagging = raise(peers, main).await.map_err(|cause| match cause {
+        // The caller's own operation has not started.
+        StoreError::OutcomeUnknown(cause) => StoreError::NoQuorum(cause),
+        other => other,
+    })?;
+    lagging.retain(|_, supported| *supported < level);
+    if lagging.is_empty() {
+        return Ok(());
+    }
+    Err(TableError::NeedsUpgrade { level: level.0, nodes: lagging.into_keys().collect() })
+}
+
+/// Raises the level as far as possible. Returns the level that each member is known to support, by name.
+async fn raise(peers: &Arc<Peers>, main: &RaftReplica) -> Result<BTreeMap<String, FormatLevel>, StoreError> {
+    let now = main.status().borrow().clone();
+    let ask = |Member { node, name, .. }| {
+        let peers = peers.clone();
+        async move { (name, announced_level(&peers, NodeId(node)).await.unwrap_or(now.level)) }
+    };
+    let levels = BTreeMap::from_iter(JoinSet::from_iter(now.members.into_iter().map(ask)).join_all().await);
+    if let Some(&level) = levels.values().min().filter(|lowest| **lowest > now.level) {
+        main.raise_level(level, now.last_member).await?;
+        tracing::info!(%level, "raised the format level of the cluster");
+    }
+    Ok(levels)
+}
+
+/// Returns `None` if the node is unreachable, or too old to know the request.
+async fn announced_level(peers: &Peers, node: NodeId) -> Option<FormatLevel> {
+    if node == peers.own() {
+        return Some(peers.highest_level);
+    }
+    let reply = peers.links().call(node, encode(&Request::FormatLevel), REPLY_TIMEOUT).await.ok()?;
+    if let Reply::FormatLevel(level) = decode(&reply)? { Some(level) } else { None }
+}

@@ -1,0 +1,383 @@
+//! Enters the cluster by resuming an existing membership, founding a new cluster, or asking to join one.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Shared};
+use mnemon_disc::{random_uuid, volume};
+use mnemon_links::ClusterError;
+use mnemon_replica::{
+    GroupClock, GroupDirectory, GroupError, Member, Membership, Opening, RaftReplica, Setup, Timing,
+};
+use mnemon_store::{Replica as _, Store};
+use mnemon_table::schema::Placement;
+use mnemon_table::{Catalog, DATABASES, TableError};
+use tokio::sync::watch;
+
+use super::founding::is_founder;
+use super::outdated::OUTDATED;
+use super::rejoining::FormerCluster;
+use super::{State, announce, hash_seed};
+use crate::eventual::EventualReplicas;
+use crate::health::Health;
+use crate::network::addresses::Announcer;
+use crate::network::discovering::{Resolved, resolved};
+use crate::network::group_links::{GroupCopy, GroupLinks, MAIN};
+use crate::network::peers::Peers;
+use crate::network::wire::{Reply, Request, decode, encode};
+use crate::placement::local_databases;
+use crate::replicas::groups::GroupController;
+use crate::services::dispatcher::Dispatcher;
+
+/// Timeout for a join request.
+pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+/// Delay between attempts to enter the cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The state needed to enter the cluster.
+pub(crate) struct Entering {
+    /// `None` once the replica owns it.
+    pub(crate) directory: Option<GroupDirectory>,
+    /// The path of `directory`.
+    pub(crate) path: PathBuf,
+    /// The hash seed derived from the secret, if there is one.
+    pub(crate) secret_seed: Option<[u64; 4]>,
+    pub(crate) join: Vec<String>,
+    /// How many nodes start together, one of which founds the cluster.
+    pub(crate) expect: Option<usize>,
+    /// Placement of the databases, used if this node founds the cluster.
+    pub(crate) copies: Placement,
+    pub(crate) name: String,
+    pub(crate) address: String,
+    pub(crate) zone: Option<String>,
+    pub(crate) is_disposable: bool,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) controller: GroupController,
+    pub(crate) health: Health,
+    pub(crate) dispatcher: Arc<Dispatcher>,
+    pub(crate) local_tables: Shared<BoxFuture<'static, Result<(), String>>>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) timing: Timing,
+    pub(crate) state_sender: watch::Sender<State>,
+    pub(crate) give: watch::Sender<Option<Arc<RaftReplica>>>,
+}
+
+/// Enters the cluster and publishes the outcome.
+pub(crate) async fn enter(mut entering: Entering) {
+    let state = match entering.join_and_serve().await {
+        Ok(()) => State::In,
+        Err(cause) => {
+            // The catalog stays incomplete. Otherwise replicated databases would reopen as empty local ones.
+            tracing::error!(cause, "this node could not join its cluster");
+            State::Refused(cause)
+        }
+    };
+    announce(&entering.state_sender, state);
+    if *entering.state_sender.borrow() == State::In {
+        local_databases::log(&entering.catalog);
+    }
+}
+
+impl Entering {
+    async fn join_and_serve(&mut self) -> Result<(), String> {
+        // Load local tables first, to detect name conflicts with the cluster's tables.
+        self.local_tables.clone().await?;
+        self.catalog.write_directory().hold_empty_databases();
+        let clock = Arc::new(GroupClock::new({
+            // Weak to avoid a cycle: the catalog owns the group, which owns the clock.
+            let catalog = Arc::downgrade(&self.catalog);
+            let started_ms = self.catalog.now_ms();
+            move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
+        }));
+        let Some(mut directory) = self.directory.take() else { return Ok(()) };
+        let has_cluster = directory.membership().is_some();
+        // Set before the slow log replay, so that other nodes do not mistake this one for a non-member.
+        self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
+        self.peers.links().serve(self.dispatcher.clone());
+        if let Some(own) = directory.membership() {
+            let cluster = match FormerCluster::read(&self.path, OUTDATED) {
+                Some(cluster) => {
+                    drop(directory);
+                    cluster
+                }
+                None => {
+                    let seed = hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster));
+                    let (opening, links) = self.open(directory, seed, &clock).await?;
+                    let others = opening.members().into_iter().filter(|member| member.number != own.member);
+                    let addresses = others.map(|member| member.address).collect();
+                    let (cluster, log) = (FormerCluster { id: own.cluster, addresses }, opening.extent());
+                    if !self.is_outdated(&cluster, own.member, log).await? {
+                        return self.serve(opening, links, clock).await;
+                    }
+                    blocking(move || {
+                        drop(opening);
+                        Ok(())
+                    })
+                    .await?;
+                    cluster
+                }
+            };
+            directory = self.give_up_membership(cluster).await?;
+        }
+        self.prefer_former_cluster().await?;
+        let seed = if self.join.is_empty() {
+            self.found(&mut directory, &self.empty_store(&clock)).await?
+        } else {
+            self.join(&mut directory, &self.empty_store(&clock)).await?
+        };
+        let (opening, links) = self.open(directory, seed, &clock).await?;
+        self.serve(opening, links, clock).await
+    }
+
+    fn empty_store(&self, clock: &Arc<GroupClock>) -> Store {
+        Store::new(self.catalog.group_store(Box::new(clock.clone())))
+    }
+
+    fn derive_seed(&self, cluster: u128) -> [u64; 4] {
+        self.secret_seed.unwrap_or_else(|| hash_seed::from_cluster_id(cluster))
+    }
+
+    fn own(&self, number: u64) -> Member {
+        let (name, address) = (self.name.clone(), self.address.clone());
+        Member { number, node: self.peers.own().0, name, address }
+    }
+
+    /// Repeats a write for as long as it fails because the disk is full.
+    pub(super) async fn write_when_possible<T>(
+        &self,
+        mut write: impl FnMut() -> Result<T, GroupError>,
+    ) -> Result<T, String> {
+        loop {
+            match write() {
+                Err(cause) if cause.is_disc_full() => self.wait_to_retry(cause.to_string()).await,
+                written => return written.map_err(text),
+            }
+        }
+    }
+
+    /// Reports why this node has not entered the cluster yet, and waits before the next attempt.
+    pub(super) async fn wait_to_retry(&self, causes: String) {
+        let state = State::Entering(causes.clone());
+        if !causes.is_empty() && *self.state_sender.borrow() != state {
+            tracing::warn!(causes, "waiting to join the cluster");
+            announce(&self.state_sender, state);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    /// Founds a cluster and returns its hash seed.
+    async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
+        let cluster = u128::from_be_bytes(random_uuid());
+        let members = [self.own(1)];
+        self.peers.has_cluster.store(true, Ordering::SeqCst);
+        let seed = self.derive_seed(cluster);
+        self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
+        self.write_when_possible(|| directory.found((cluster, 0), 1, &members, store)).await?;
+        tracing::info!("this node has founded a cluster");
+        Ok(seed)
+    }
+
+    /// Sends join requests to the configured nodes until one accepts or rejects this node. Returns the
+    /// cluster's hash seed.
+    async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
+        // From now on, block local writes that the cluster's databases would shadow.
+        let kept = self.catalog.admin().await_databases();
+        let request = encode(&Request::Join { node: self.own(0), kept });
+        loop {
+            let Resolved { addresses, failures: mut causes } = resolved(&self.peers, &self.join).await;
+            if let Some(expected) = self.expect {
+                match is_founder(&self.peers, &self.join, expected).await {
+                    Ok(()) => return self.found(directory, store).await,
+                    Err(cause) => causes.push(cause),
+                }
+            }
+            for address in &addresses {
+                match self.peers.links().call_address(address, request.clone(), ANSWER_WITHIN).await {
+                    // All nodes may be given the same list.
+                    Err(ClusterError::Itself { .. }) if addresses.len() > 1 => {}
+                    Err(ClusterError::Itself { .. }) if !self.join.contains(address) => {
+                        causes.push("only this node has been discovered so far".to_owned());
+                    }
+                    Ok((peer, reply)) => match decode(&reply) {
+                        Some(Reply::Admitted { cluster, number, members, seed }) => {
+                            let membership = Membership { cluster, member: number };
+                            self.peers.has_cluster.store(true, Ordering::SeqCst);
+                            // After a crash between these writes, the node asks to join again.
+                            self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
+                            self.write_when_possible(|| directory.join(membership, &members, store)).await?;
+                            tracing::info!(
+                                node = self.name,
+                                group = MAIN,
+                                member = number,
+                                by = peer.name,
+                                "this node has joined the cluster"
+                            );
+                            return Ok(seed);
+                        }
+                        Some(Reply::Refused(cause)) => return Err(cause),
+                        Some(Reply::Later(cause)) => causes.push(format!("{address}: {cause}")),
+                        _ => {
+                            return Err(format!(
+                                "unexpected reply from the node at {address}; check that it runs the \
+                                 same version"
+                            ));
+                        }
+                    },
+                    Err(refused) if is_permanent(&refused) => return Err(refused.to_string()),
+                    Err(cause) => causes.push(cause.to_string()),
+                }
+            }
+            self.wait_to_retry(causes.join("; ")).await;
+        }
+    }
+
+    /// Opens the main group's replica, which neither sends nor receives anything yet.
+    async fn open(
+        &self,
+        directory: GroupDirectory,
+        seed: [u64; 4],
+        clock: &Arc<GroupClock>,
+    ) -> Result<(Opening, Arc<GroupLinks>), String> {
+        // The seed must be final before the store of any replica is created.
+        self.catalog.set_group_hash_seed(seed);
+        let links = Arc::new(GroupLinks::new(&self.peers, MAIN));
+        let setup = Setup {
+            store: self.empty_store(clock),
+            links: links.clone(),
+            watcher: Some(self.catalog.follower()),
+            clock: Some(clock.clone()),
+            timing: self.timing,
+            in_ram: false,
+        };
+        // Replaying the log can be slow.
+        Ok((blocking(move || RaftReplica::open(directory, setup)).await?, links))
+    }
+
+    /// Starts the main group's replica as the member recorded in the directory.
+    async fn serve(
+        &self,
+        opening: Opening,
+        links: Arc<GroupLinks>,
+        clock: Arc<GroupClock>,
+    ) -> Result<(), String> {
+        let Self { peers, catalog, .. } = self;
+        let member = opening.member().clone();
+        links.set_own(member.membership().member);
+        peers.links().join_cluster(member.membership().cluster);
+        catalog.write_directory().add_group(member.clone());
+        let has_crashed = self.controller.record_start().await;
+        // Cannot fail: a node enters its cluster only once.
+        let _ = self.controller.eventual.set(EventualReplicas::new(
+            catalog,
+            member.membership().member,
+            self.name.clone(),
+            clock,
+            volume::current().exists(&self.controller.copies.leave_marker()),
+        ));
+        self.controller.copies.insert(GroupCopy { member: member.clone(), links });
+        blocking(move || opening.start()).await?;
+        catalog.write_directory().release_held_databases();
+        self.give.send_replace(Some(member.clone()));
+        announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
+        self.catch_up(&member).await;
+        // Any proposal records this run's start number, by which the other members recognise an older directory.
+        // It is queued at once, and needs no task to await it.
+        drop(member.confirm_members());
+        if let Err(cause) = member.free_earlier_names().await {
+            tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
+                 will be released later");
+        }
+        if has_crashed {
+            self.controller.record_crash(&member).await;
+        }
+        self.health.caught_up(&member).await;
+        self.controller.eventual_caught_up().await;
+        self.catalog.admin().groups_are_here();
+        self.place_databases(&member).await?;
+        peers.has_joined.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Replicates the databases, but only while the founder is the sole member. Another node might already
+    /// have keys in its local databases.
+    async fn place_databases(&self, member: &RaftReplica) -> Result<(), String> {
+        let is_founder = member.membership().member == 1 && member.status().borrow().members.len() == 1;
+        if !is_founder || self.copies == Placement::Local {
+            return Ok(());
+        }
+        for number in 0..DATABASES {
+            let name = format!("db{number}");
+            while let Err(cause) = self.catalog.admin().place_table(&name, self.copies.clone()).await {
+                // A full disk causes both kinds of error. Placing a database twice is harmless.
+                let is_transient = cause.is_retryable() || matches!(cause, TableError::OutcomeUnknown(_));
+                let cause = format!("cannot replicate {name} to all nodes: {cause}");
+                if !is_transient || member.closed().is_some() {
+                    return Err(cause);
+                }
+                self.wait_to_retry(cause).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the entries committed while this node was down, and announces its current address.
+    async fn catch_up(&self, member: &Arc<RaftReplica>) {
+        let others = async {
+            while let Err(cause) = member.read().await {
+                tracing::warn!(%cause, "waiting for the other nodes of the cluster");
+                announce(&self.state_sender, State::Entering(cause.to_string()));
+                if member.closed().is_some() || matches!(*self.state_sender.borrow(), State::Removed(_)) {
+                    return false;
+                }
+            }
+            true
+        };
+        // Announce the address in the meantime, so that the other nodes can connect.
+        let announcer = self.announcer();
+        let is_there = tokio::select! {
+            is_there = others => is_there,
+            () = announcer.announce() => false,
+        };
+        if !is_there {
+            return;
+        }
+        let (mut status, own) = (member.status(), member.membership().member);
+        // Until this node votes, the cluster may be unable to tolerate the loss of another node.
+        tokio::select! {
+            _ = status.wait_for(|now| now.is_settled(own)) => {}
+            _ = member.ended() => {}
+        }
+    }
+
+    pub(crate) fn announcer(&self) -> Announcer {
+        Announcer { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() }
+    }
+}
+
+/// Whether the error is permanent, so that retrying is pointless.
+fn is_permanent(refused: &ClusterError) -> bool {
+    !matches!(
+        refused,
+        ClusterError::Unreachable { .. }
+            | ClusterError::NotRunning { .. }
+            | ClusterError::TimedOut { .. }
+            | ClusterError::Busy { .. }
+            | ClusterError::Closed { .. }
+            | ClusterError::NoReply { .. }
+    )
+}
+
+fn text(cause: GroupError) -> String {
+    cause.to_string()
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
+) -> Result<T, String> {
+    match mnemon_platform::spawn_blocking(work).await {
+        Ok(done) => done.map_err(text),
+        Err(stopped) => Err(stopped.to_string()),
+    }
+}

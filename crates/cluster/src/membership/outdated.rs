@@ -1,0 +1,136 @@
+//! Replaces the membership of a node that was started from an older copy of its directory.
+//!
+//! Such a node has forgotten votes and acknowledged writes, so it must not use its member IDs in any group. It moves
+//! its `cluster` directory aside, takes a new node ID and replaces the member of its name. Local tables are kept.
+//!
+//! A node can change its ID only before the main group's replica starts. If that replica detects the mistake later,
+//! the node records it and stops, and the next start replaces the membership.
+
+use std::path::PathBuf;
+
+use mnemon_disc::{random_uuid, volume};
+use mnemon_links::NodeId;
+use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
+use tokio::sync::watch;
+
+use super::joining::{Entering, blocking};
+use super::rejoining::{FormerCluster, REJOIN};
+use super::standing::REPLY_WITHIN;
+use super::{State, announce};
+use crate::health::conditions::table_list;
+use crate::health::status::ClusterStatus;
+use crate::network::group_links::MAIN;
+use crate::network::wire::{Reply, Request, Standing, decode, encode};
+
+/// The file that marks a member's directory as unusable, and names the cluster to rejoin.
+pub(super) const OUTDATED: &str = "outdated";
+
+const NO_LEADER: &str = "this node's data directory is outdated, so it must rejoin as a new member, but the other \
+     nodes have no leader; start the missing nodes or, if they cannot form a quorum without this one, run \
+     `mnemon ctl recover` on one of them";
+const RESTART_OUTDATED: &str = "this node was started from an older copy of its data directory, or another \
+     process has used a copy of it; start the node again, and it rejoins the cluster as a new member";
+
+impl Entering {
+    /// Whether another member knows of a start or an acknowledgement that the main group's log lacks, or a disposable
+    /// node was removed. Fails if the directory is a copy of a running node's.
+    pub(super) async fn is_outdated(
+        &self,
+        cluster: &FormerCluster,
+        number: u64,
+        log: LogExtent,
+    ) -> Result<bool, String> {
+        if cluster.addresses.is_empty() && self.join.is_empty() {
+            return Ok(false);
+        }
+        self.peers.links().join_cluster(cluster.id);
+        let standings = self.ask_members(&cluster.addresses).await?;
+        Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint))
+            || self.is_disposable && self.was_removed(number, &standings).await)
+    }
+
+    /// Whether a member confirms the removal of this node's member ID.
+    async fn was_removed(&self, number: u64, standings: &[Standing]) -> bool {
+        let request = encode(&Request::IsMember { group: MAIN, number });
+        for address in standings.last().map_or(&[][..], |standing| &standing.addresses) {
+            let reply = self.peers.links().call_address(address, request.clone(), REPLY_WITHIN).await;
+            match reply.ok().and_then(|(_, reply)| decode(&reply)) {
+                Some(Reply::Gone) => return true,
+                Some(Reply::Member) => break,
+                _ => {}
+            }
+        }
+        false
+    }
+
+    /// Moves the closed directory aside, and returns an empty one that is bound to the cluster. Waits for a leader
+    /// first, because only its placement is current.
+    pub(super) async fn give_up_membership(&self, cluster: FormerCluster) -> Result<GroupDirectory, String> {
+        self.peers.links().join_cluster(cluster.id);
+        let standing = loop {
+            let standings = self.ask_members(&cluster.addresses).await?;
+            match standings.into_iter().find(|standing| standing.footprint.is_from_leader) {
+                Some(standing) => break standing,
+                None => self.wait_to_retry(NO_LEADER.to_owned()).await,
+            }
+        };
+        self.check_no_only_copy(&standing.only_copies)?;
+        let kept_in = self.write_when_possible(|| Ok(volume::move_aside(&self.path)?)).await?;
+        tracing::warn!(
+            kept_in = %kept_in.display(),
+            "this node's cluster data is outdated, for example an older copy of its directory; it was moved aside, \
+             and the node rejoins as a new member"
+        );
+        let cluster = FormerCluster { id: cluster.id, addresses: standing.addresses };
+        self.write_when_possible(|| cluster.write(&self.path, REJOIN)).await?;
+        let directory = self.write_when_possible(|| GroupDirectory::open(&self.path, random_uuid)).await?;
+        self.peers.renew(NodeId(directory.node()));
+        Ok(directory)
+    }
+
+    /// Refuses to replace the membership if the cluster would then report tables as lost.
+    fn check_no_only_copy(&self, tables: &[String]) -> Result<(), String> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "this node was started from an older copy of its data directory, and cannot rejoin as a new member \
+             because it has the only replica of {}. Start it with its current data directory. If that is \
+             lost, move {} out of the data directory, remove the node with `mnemon ctl forget`, start it with --join, \
+             and restore these tables from a backup",
+            table_list(tables),
+            self.path.display()
+        ))
+    }
+}
+
+/// Stops the node if the main group's replica closes because its directory, at `path`, is outdated.
+pub(crate) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
+    if main.ended().await.is_none() || !main.is_outdated() {
+        return;
+    }
+    let (members, peers) = (main.status().borrow().members.clone(), &cluster.peers);
+    let others = members.into_iter().filter(|member| member.node != peers.own().0);
+    let mut addresses: Vec<String> = others.map(|member| member.address).collect();
+    addresses.extend(peers.links().found().into_iter().map(|(_, address)| address));
+    addresses.sort_unstable();
+    addresses.dedup();
+    let former = FormerCluster { id: main.membership().cluster, addresses };
+    stop_to_rejoin(former, path, &cluster.state_sender, RESTART_OUTDATED).await;
+}
+
+/// Marks the directory at `path`, so that the next start rejoins `cluster`, and stops the node with `cause`.
+pub(super) async fn stop_to_rejoin(
+    cluster: FormerCluster,
+    path: PathBuf,
+    state_sender: &watch::Sender<State>,
+    cause: &str,
+) {
+    if let Err(failure) = blocking(move || cluster.write(&path, OUTDATED)).await {
+        tracing::error!(
+            cause = failure,
+            "cannot record that this node must rejoin its cluster as a new member"
+        );
+    }
+    announce(state_sender, State::Removed(cause.to_owned()));
+}

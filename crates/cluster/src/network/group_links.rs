@@ -1,0 +1,207 @@
+//! Transport for one Raft group: maps member IDs to nodes and sends messages to them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use mnemon_links::{Class, NodeId};
+use mnemon_replica::{Member, Placed, RaftReplica};
+use parking_lot::RwLock;
+use tokio::sync::watch;
+
+use super::peers::Peers;
+use super::wire::{CONSENSUS, Reply, Request, decode, encode};
+
+/// The main group, which contains every node.
+pub(crate) const MAIN: u32 = 0;
+/// Timeout for transferring one part of a snapshot.
+const PART_WITHIN: Duration = Duration::from_secs(60);
+
+/// Maps a group's member IDs to nodes, excluding this node.
+#[derive(Default)]
+pub(crate) struct MemberMap(RwLock<HashMap<u64, NodeId>>);
+
+impl MemberMap {
+    /// A node's member ID. A restarted node may also be known by an earlier, lower ID.
+    pub(crate) fn number_of(&self, node: NodeId) -> Option<u64> {
+        self.0.read().iter().filter(|(_, known)| **known == node).map(|(number, _)| *number).max()
+    }
+
+    pub(crate) fn node_of(&self, number: u64) -> Option<NodeId> {
+        self.0.read().get(&number).copied()
+    }
+
+    pub(crate) fn all(&self) -> HashMap<u64, NodeId> {
+        self.0.read().clone()
+    }
+
+    /// Records a member that this replica does not know yet. The group may have moved while this node was
+    /// down.
+    pub(crate) fn meet(&self, number: u64, node: NodeId) {
+        if self.node_of(number) != Some(node) {
+            self.0.write().insert(number, node);
+        }
+    }
+
+    /// Replaces the mapping and returns the previous one.
+    fn replace(&self, nodes: HashMap<u64, NodeId>) -> HashMap<u64, NodeId> {
+        std::mem::replace(&mut *self.0.write(), nodes)
+    }
+}
+
+/// The links between the members of one group.
+pub(crate) struct GroupLinks {
+    peers: Arc<Peers>,
+    group: u32,
+    /// This node's own number in the group.
+    own: AtomicU64,
+    numbers: Arc<MemberMap>,
+    /// For a data group, the placement of all groups.
+    placement: Option<watch::Receiver<BTreeMap<u32, Placed>>>,
+}
+
+/// This node's replica of a group, with its links to the other members.
+#[derive(Clone)]
+pub(crate) struct GroupCopy {
+    pub(crate) member: Arc<RaftReplica>,
+    pub(crate) links: Arc<GroupLinks>,
+}
+
+impl GroupLinks {
+    pub(crate) fn new(peers: &Arc<Peers>, group: u32) -> Self {
+        let numbers = if group == MAIN { peers.members.clone() } else { Arc::default() };
+        Self { peers: peers.clone(), group, own: AtomicU64::new(0), numbers, placement: None }
+    }
+
+    /// The links of a data group, whose placement is in the main group.
+    pub(crate) fn of_data_group(main: &GroupCopy, group: u32) -> Self {
+        Self { placement: Some(main.member.groups()), ..Self::new(&main.links.peers, group) }
+    }
+
+    /// Sets this node's member ID.
+    pub(crate) fn set_own(&self, number: u64) {
+        self.own.store(number, Ordering::Relaxed);
+    }
+
+    pub(crate) fn group(&self) -> u32 {
+        self.group
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    pub(crate) fn numbers(&self) -> &MemberMap {
+        &self.numbers
+    }
+
+    /// Whether a member can be reached.
+    pub(crate) fn is_connected(&self, number: u64) -> bool {
+        self.numbers.node_of(number).is_some_and(|node| self.peers.can_reach(node))
+    }
+
+    fn send_on(&self, class: Class, to: u64, mut frame: Vec<u8>) {
+        if let Some(node) = self.numbers.node_of(to) {
+            let own = self.own.load(Ordering::Relaxed);
+            // Only a member that joined earlier can have missed this node's admission.
+            if self.group == MAIN
+                && to < own
+                && let Some(introduction) = self.peers.introductions.record_sent(to)
+            {
+                self.peers.links().send(node, class, introduction);
+            }
+            append_trailer(&mut frame, own, self.group);
+            // Raft retransmits lost messages.
+            self.peers.links().send(node, class, frame);
+        }
+    }
+}
+
+/// Marks a frame as a Raft message from a member of a group.
+fn append_trailer(frame: &mut Vec<u8>, member: u64, group: u32) {
+    frame.extend_from_slice(&member.to_le_bytes());
+    frame.extend_from_slice(&group.to_le_bytes());
+    frame.push(CONSENSUS);
+}
+
+impl mnemon_replica::Links for GroupLinks {
+    fn group(&self) -> u32 {
+        self.group
+    }
+
+    fn send(&self, to: u64, frame: Vec<u8>) {
+        self.send_on(Class::Consensus, to, frame);
+    }
+
+    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+        self.send_on(Class::Urgent, to, frame);
+    }
+
+    fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+        let (links, node, group) = (self.peers.links().clone(), self.numbers.node_of(member), self.group);
+        Box::pin(async move {
+            let Some(node) = node else { return false };
+            let reply = links.call(node, encode(&Request::CatchUp { group }), within).await;
+            reply.is_ok_and(|reply| matches!(decode(&reply), Some(Reply::Taken)))
+        })
+    }
+
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
+        let node = self.numbers.node_of(to).ok_or("the receiving node's address is unknown")?;
+        let request = encode(&Request::Part { group: self.group, part });
+        let reply = self.peers.block_on(self.peers.links().call(node, request, PART_WITHIN));
+        match decode::<Reply>(&reply.map_err(|cause| cause.to_string())?) {
+            Some(Reply::Taken) => Ok(()),
+            Some(Reply::Refused(cause)) => Err(cause),
+            _ => Err("unexpected reply from the receiving node".to_owned()),
+        }
+    }
+
+    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+        // Report a removed member as unreachable, so that callers do not wait for it.
+        let Some(node) = self.numbers.node_of(member) else { return Some(0) };
+        let absence = self.peers.absence(node)?;
+        Some(u64::try_from(absence.since.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn may_vote(&self, member: &Member) -> bool {
+        if self.peers.stopping.has(NodeId(member.node)) || !self.peers.can_reach(NodeId(member.node)) {
+            return false;
+        }
+        // An outdated placement only delays a promotion, because no replica changes from disk to RAM.
+        self.placement.as_ref().is_none_or(|groups| {
+            groups.borrow().get(&self.group).is_some_and(|placed| placed.storage.may_vote(member.node))
+        })
+    }
+
+    fn members_changed(&self, members: &[Member]) {
+        let own = self.peers.own();
+        let others: HashMap<u64, NodeId> = members
+            .iter()
+            .map(|member| (member.number, NodeId(member.node)))
+            .filter(|(_, node)| *node != own)
+            .collect();
+        let before = self.numbers.replace(others.clone());
+        // Every member of another group is also in the main group, so only the main group updates the peers.
+        if self.group == MAIN {
+            self.peers.follow_members(
+                members,
+                before.values().filter(|node| !others.values().any(|known| known == *node)),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        let mut frame = b"frame".to_vec();
+        append_trailer(&mut frame, 2, 3);
+        mnemon_testkit::formats::pin_bytes("raft_trailer", &frame);
+    }
+}

@@ -1,0 +1,266 @@
+//! Tracks the reachability of the other nodes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use mnemon_control::FormatLevel;
+use mnemon_derive::ThreadSafe;
+use mnemon_distribution::DownReason;
+use mnemon_links::{Links, NodeId, Reachability};
+use mnemon_replica::Member;
+use parking_lot::{Mutex, RwLock};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::addresses::lacks_ip;
+use super::departures::Departures;
+use super::discovering::Beacon;
+use super::group_links::MemberMap;
+use super::introductions::Introductions;
+use super::sightings::{FailureDetector, NodeLiveness};
+
+/// Startup grace period for a node that has never connected.
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
+
+/// How long a stopping node may still appear connected after the first of its connections has closed.
+const CLOSES_WITHIN: Duration = Duration::from_millis(200);
+
+/// A member that cannot be reached.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Absence {
+    pub(crate) since: Instant,
+    /// `None` until an attempt to connect has failed.
+    pub(crate) reason: Option<DownReason>,
+    /// Whether it has been connected at any time since this node started.
+    pub(crate) was_connected: bool,
+    /// Whether it has announced its shutdown, so that its memory is certainly lost.
+    pub(crate) has_shut_down: bool,
+}
+
+impl Absence {
+    /// Whether the node does not respond. It may still be running.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.reason == Some(DownReason::Silent)
+    }
+
+    /// Whether the node refuses connections and has none to this node. It has probably stopped.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.reason == Some(DownReason::Stopped)
+    }
+}
+
+/// The other nodes.
+#[derive(ThreadSafe)]
+pub(crate) struct Peers {
+    /// The highest format level that this node announces.
+    pub(crate) highest_level: FormatLevel,
+    links: Links,
+    own: NodeId,
+    /// Replaces `own` if the node has given up its membership at startup.
+    renewed: OnceLock<NodeId>,
+    /// Multicast discovery. `None` if the node has no secret.
+    pub(crate) beacon: Option<Beacon>,
+    /// The members of the main group.
+    pub(crate) members: Arc<MemberMap>,
+    pub(crate) introductions: Introductions,
+    /// Members to which there is no connection.
+    absent: RwLock<HashMap<NodeId, Absence>>,
+    /// Nodes that have been connected since startup.
+    met: Mutex<BTreeSet<NodeId>>,
+    /// The absent nodes that had announced their shutdown, with the time at which their first connection closed.
+    shut_down: Mutex<BTreeMap<NodeId, Instant>>,
+    runtime: Handle,
+    /// Whether this node has caught up since startup. Until then it admits no new members.
+    pub(crate) has_joined: AtomicBool,
+    /// Whether this node is a cluster member, even if its main replica is not open yet.
+    pub(crate) has_cluster: AtomicBool,
+    pub(crate) stopping: Departures,
+    /// The stopping nodes that are about to close their replicas.
+    pub(crate) closing: Departures,
+    /// The nodes whose disks have stalled, now or in the last few seconds.
+    pub(crate) stalled: Departures<6>,
+    /// Gossiped states of the nodes to which this node has no connection.
+    pub(crate) sightings: FailureDetector,
+}
+
+impl Peers {
+    /// Must be called inside a tokio runtime.
+    pub(crate) fn new(links: Links, own: NodeId, beacon: Option<Beacon>) -> Self {
+        Self {
+            highest_level: FormatLevel::NEWEST,
+            links,
+            own,
+            renewed: OnceLock::new(),
+            beacon,
+            members: Arc::default(),
+            introductions: Introductions::default(),
+            absent: RwLock::default(),
+            met: Mutex::default(),
+            shut_down: Mutex::default(),
+            runtime: Handle::current(),
+            has_joined: AtomicBool::new(false),
+            has_cluster: AtomicBool::new(false),
+            stopping: Departures::default(),
+            closing: Departures::default(),
+            stalled: Departures::default(),
+            sightings: FailureDetector::default(),
+        }
+    }
+
+    pub(crate) fn with_highest_level(self, highest_level: FormatLevel) -> Self {
+        self.links().set_levels(FormatLevel::OLDEST.0, highest_level.0);
+        Self { highest_level, ..self }
+    }
+
+    pub(crate) fn links(&self) -> &Links {
+        &self.links
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.renewed.get().copied().unwrap_or(self.own)
+    }
+
+    /// Changes this node's ID. This is possible once, before the main group's replica starts.
+    pub(crate) fn renew(&self, node: NodeId) {
+        self.links.change_node(*self.renewed.get_or_init(|| node));
+    }
+
+    /// Must be called from a thread outside the runtime.
+    pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
+        mnemon_platform::block_on(&self.runtime, future)
+    }
+
+    /// Whether `node` is this node, is connected, or is believed to be reachable on demand.
+    pub(crate) fn can_reach(&self, node: NodeId) -> bool {
+        node == self.own()
+            || match self.links.reachability_of(node) {
+                Some(Reachability::Connected) => true,
+                Some(Reachability::Unused) => self.sightings.of(node) == NodeLiveness::Present,
+                Some(Reachability::Connecting | Reachability::Stopped | Reachability::Silent) | None => false,
+            }
+    }
+
+    /// Whether a node can be reached, and its disk has not stalled.
+    pub(crate) fn is_working(&self, node: NodeId) -> bool {
+        self.can_reach(node) && !self.stalled.has(node)
+    }
+
+    /// Whether work should go to other nodes if possible.
+    pub(crate) fn is_avoided(&self, node: NodeId) -> bool {
+        self.stopping.has(node) || self.stalled.has(node) || self.shut_down.lock().contains_key(&node)
+    }
+
+    /// Whether a node is known to have stopped, or to be closing its replicas.
+    pub(crate) fn is_going(&self, node: NodeId) -> bool {
+        let has_stopped =
+            self.absence(node).is_some_and(|of| of.is_stopped()) || self.shut_down.lock().contains_key(&node);
+        self.closing.has(node) || has_stopped && !self.can_reach(node)
+    }
+
+    /// Updates reachability and keeps connections to `partners` (`None`: all nodes). Call it several times
+    /// per second.
+    pub(crate) fn check_reachability(&self, partners: Option<BTreeSet<NodeId>>) {
+        let are_all_connected = partners.is_none();
+        self.links.keep(partners);
+        let (mut news, mut reached) = (Vec::new(), Vec::new());
+        let reachability: HashMap<NodeId, Reachability> = self.links.reachability().into_iter().collect();
+        let (mut absent, mut met) = (self.absent.write(), self.met.lock());
+        let since = |node: &NodeId| absent.get(node).map_or_else(Instant::now, |known| known.since);
+        *absent = self
+            .members
+            .all()
+            .into_values()
+            .filter_map(|node| {
+                let reachability = match *reachability.get(&node)? {
+                    Reachability::Stopped if self.links.hears(node) => Reachability::Silent,
+                    other => other,
+                };
+                let is_missing = matches!(reachability, Reachability::Stopped | Reachability::Silent);
+                if is_missing && since(&node).elapsed() >= STARTUP_GRACE {
+                    self.sightings.miss(node);
+                }
+                news.extend(self.sightings.note(node, reachability));
+                let reason = match reachability {
+                    Reachability::Connected => {
+                        if met.insert(node) || absent.contains_key(&node) {
+                            reached.push(node);
+                        }
+                        return None;
+                    }
+                    Reachability::Connecting => None,
+                    Reachability::Silent => Some(DownReason::Silent),
+                    Reachability::Stopped => Some(DownReason::Stopped),
+                    Reachability::Unused => match self.sightings.of(node) {
+                        NodeLiveness::Present => return None,
+                        NodeLiveness::Silent => Some(DownReason::Silent),
+                        NodeLiveness::Stopped => Some(DownReason::Stopped),
+                    },
+                };
+                let has_shut_down =
+                    reason == Some(DownReason::Stopped) && self.shut_down.lock().contains_key(&node);
+                Some((
+                    node,
+                    Absence {
+                        since: since(&node),
+                        reason,
+                        has_shut_down,
+                        was_connected: met.contains(&node),
+                    },
+                ))
+            })
+            .collect();
+        self.shut_down.lock().retain(|node, at| absent.contains_key(node) || at.elapsed() < CLOSES_WITHIN);
+        drop((absent, met));
+        if !are_all_connected {
+            self.broadcast_gossip(&news, &reached);
+        }
+    }
+
+    /// Records that a connection to a node has closed.
+    pub(crate) fn note_disconnection(&self, node: NodeId) {
+        if self.stopping.has(node) {
+            self.shut_down.lock().insert(node, Instant::now());
+        }
+        self.stopping.remove(node);
+        self.closing.remove(node);
+        self.stalled.remove(node);
+    }
+
+    /// The members that were unreachable at the last check, by main group member ID.
+    pub(crate) fn absent(&self) -> HashMap<u64, Absence> {
+        let absent = self.absent.read();
+        let members = self.members.all().into_iter();
+        members.filter_map(|(number, node)| Some((number, *absent.get(&node)?))).collect()
+    }
+
+    /// The node's absence, if it was unreachable at the last check.
+    pub(crate) fn absence(&self, node: NodeId) -> Option<Absence> {
+        self.absent.read().get(&node).copied()
+    }
+
+    /// Whether a member can be reached.
+    pub(crate) fn is_connected(&self, number: u64) -> bool {
+        self.members.node_of(number).is_some_and(|node| self.can_reach(node))
+    }
+
+    /// Records the members' addresses and forgets the nodes in `gone`.
+    pub(crate) fn follow_members<'n>(&self, members: &[Member], gone: impl Iterator<Item = &'n NodeId>) {
+        self.introductions.set_members(members);
+        self.links
+            .set_members(members.iter().map(|of| (NodeId(of.node), of.name.clone(), of.address.clone())));
+        for member in members.iter().filter(|member| NodeId(member.node) != self.own()) {
+            let node = NodeId(member.node);
+            // An address without an IP is valid only on its own machine, so prefer one that is already known.
+            if !lacks_ip(&member.address) || self.links.reachability_of(node).is_none() {
+                self.links.know(node, &member.address);
+            }
+        }
+        for node in gone {
+            self.links.forget(*node);
+            self.sightings.forget(*node);
+            self.met.lock().remove(node);
+        }
+    }
+}

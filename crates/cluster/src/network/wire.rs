@@ -1,0 +1,249 @@
+//! The messages between nodes, and their encoding.
+
+use mnemon_control::FormatLevel;
+use mnemon_replica::{Footprint, LogSummary, Member, Survivors};
+use mnemon_table::RemoteError;
+use mnemon_table::router::Protocol;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// The last byte of a message gives its type: a Raft message (preceded by the group number), a pub/sub message,
+/// a process message, gossip or read hints.
+pub(crate) const CONSENSUS: u8 = 1;
+
+pub(crate) const PUBLISHED: u8 = 2;
+
+/// The type byte of a message between processes.
+pub(crate) const PROCESSES: u8 = 3;
+
+/// A request from one node to another. Only append variants, because their positions are part of the format.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Admit this node to the cluster. The cluster assigns its member ID.
+    Join {
+        node: Member,
+        /// Its local tables, and its databases with their key counts.
+        kept: Vec<(String, Option<u64>)>,
+    },
+    /// Admit this cluster member to a group, like `Join`.
+    JoinGroup { group: u32, node: Member },
+    /// One part of a group's snapshot.
+    Part {
+        group: u32,
+        #[serde(with = "serde_bytes")]
+        part: Vec<u8>,
+    },
+    /// Remove a member from a group.
+    Remove { group: u32, number: u64 },
+    /// Stop using the local replica, because the receiver is about to be removed from the group.
+    Retire { group: u32 },
+    /// Apply all entries that the group committed before this request.
+    CatchUp { group: u32 },
+    /// Recover the main group from the receiver's replica.
+    Recover(Survivors),
+    /// Report whether the receiver is in a cluster.
+    Meet,
+    /// Report whether `number` is a member of the group.
+    IsMember { group: u32, number: u64 },
+    /// Create a table with this schema in one of the receiver's groups.
+    #[serde(with = "serde_bytes")]
+    CreateTable(Vec<u8>),
+    /// Run a request of the sender's router.
+    Forwarded(Protocol, #[serde(with = "serde_bytes")] Vec<u8>),
+    /// Run a process's call to a function or server.
+    #[serde(with = "serde_bytes")]
+    Process(Vec<u8>),
+    /// The sender's current address.
+    Here(String),
+    /// Asks for the state of the node's replica of a group.
+    Probe { group: u32 },
+    /// The sender is about to leave, so its partitions must move.
+    Leaving,
+    /// Return the port for Redis Cluster clients.
+    ClientPort,
+    /// A replication message for the unpartitioned eventual tables.
+    #[serde(with = "serde_bytes")]
+    Eventual(Vec<u8>),
+    /// An operator query about the receiver.
+    Question(String),
+    /// Record these alarms.
+    Alarms(String),
+    /// A request about an eventual partition.
+    Partition(PartitionRequest),
+    /// The sender is about to stop, so data that would be lost with it must move.
+    Stopping,
+    /// Report what the receiver stores of a disk group.
+    Survey { group: u32 },
+    /// Record the sender's pub/sub subscriber counts.
+    Subscribers(Report),
+    /// Report what the receiver knows about the sender, which is about to resume its membership.
+    Standing,
+    /// Remove the sender's member from a disk group, because its replica is unusable.
+    RemoveSender { group: u32 },
+    /// Announce the highest format level that the receiver supports.
+    FormatLevel,
+    /// Move the sender's partitions to other nodes, if there are enough of them. Older versions reject this.
+    Overloaded,
+    /// Return the port for Sentinel clients. Older versions reject this.
+    SentinelPort,
+    /// The sender is running its job to leave. The receiver only publishes the event.
+    LeaveStarted,
+    /// Make the sender a learner of a group with two voters, because it is about to stop. Older versions reject this.
+    DemoteSender { group: u32 },
+    /// Report whether any of these nodes has a connection to the receiver. Older versions reject this.
+    Hears(Vec<u128>),
+    /// The sender is about to close a replica that its group needs. Older versions reject this.
+    Closing,
+    /// The sender's disk has stalled. Older versions reject this.
+    Stalled,
+}
+
+impl Request {
+    /// The group that the request addresses.
+    pub(crate) fn group(&self) -> Option<u32> {
+        match self {
+            Self::JoinGroup { group, .. }
+            | Self::Part { group, .. }
+            | Self::Remove { group, .. }
+            | Self::RemoveSender { group }
+            | Self::DemoteSender { group }
+            | Self::Retire { group }
+            | Self::CatchUp { group }
+            | Self::IsMember { group, .. }
+            | Self::Probe { group } => Some(*group),
+            _ => None,
+        }
+    }
+}
+
+/// The reply to a request.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    /// The node is a member of the group.
+    Joined { cluster: u128, number: u64, members: Vec<Member> },
+    /// The request failed permanently.
+    Refused(String),
+    /// Creating a table failed with this error.
+    Failed(RemoteError),
+    /// The request failed temporarily and may be retried.
+    Later(String),
+    /// The request succeeded.
+    Taken,
+    /// The member was removed, and a quorum has applied the removal.
+    Gone,
+    /// The node is in no cluster yet.
+    Alone { node: u128 },
+    /// The node in question is a member, as far as the receiver knows.
+    Member,
+    /// The node has no copy of the group, or not yet.
+    NoCopy,
+    /// The reply for the client or program.
+    #[serde(with = "serde_bytes")]
+    Ran(Vec<u8>),
+    /// The addresses at which the receiver has found other nodes, including the sender.
+    Found(Vec<(u128, String)>),
+    /// The port, or `None` if the node does not serve such clients.
+    ClientPort(Option<u16>),
+    /// The reply to a probe.
+    Replica(ReplicaState),
+    /// The reply to a survey.
+    Holding(Option<Holding>),
+    /// The node is a member of the cluster, whose stores hash keys with `seed`.
+    Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
+    /// The reply to [`Request::Standing`].
+    Standing(Standing),
+    /// The reply to [`Request::FormatLevel`].
+    FormatLevel(FormatLevel),
+    /// The reply to [`Request::Hears`].
+    Heard(bool),
+}
+
+/// Subscriber counts of the sending node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) number: u64,
+    /// The index in [`Kind::ALL`], the name, and the number of subscribers.
+    pub(crate) counts: Vec<(u8, ByteBuf, usize)>,
+}
+
+/// A request about an eventual partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum PartitionRequest {
+    /// A message from one replica to another.
+    Message {
+        group: u32,
+        from: u64,
+        to: u64,
+        #[serde(with = "serde_bytes")]
+        message: Vec<u8>,
+    },
+    /// Asks whether replica `id` is serving and has all rows of the replicas `of`.
+    HasRows { group: u32, id: u64, of: Vec<u64> },
+    /// Asks for the node's [`ServingReplicas`].
+    Serving,
+}
+
+/// A replica's own view of its group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ReplicaState {
+    pub(crate) member: u64,
+    /// The term and index of the replica's last log entry.
+    pub(crate) last_entry: (u64, u64),
+    /// The voters' member IDs. Empty until the replica has received the rows.
+    pub(crate) voters: Vec<u64>,
+    pub(crate) has_leader: bool,
+    pub(crate) is_fenced: bool,
+    pub(crate) has_confirmed_members: bool,
+}
+
+/// What one node stores of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Holding {
+    /// A running replica.
+    Replica(LogSummary),
+    /// No rows.
+    Nothing {
+        /// See [`Copies::absence`].
+        token: u64,
+        /// The ID of a member that has not received its first snapshot.
+        member: Option<u64>,
+    },
+    /// A running RAM replica of a mixed group.
+    RamLearner(LogSummary),
+}
+
+/// What one member knows about a starting node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    /// The node's earlier runs in the main group.
+    pub(crate) footprint: Footprint,
+    /// The addresses of the other members.
+    pub(crate) addresses: Vec<String>,
+    /// The disk tables and partitions that are placed on the node alone.
+    pub(crate) only_copies: Vec<String>,
+    /// The address at which the member believes the node to be running.
+    pub(crate) running_at: Option<String>,
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    // Encoding strings, numbers and bytes cannot fail.
+    postcard::to_stdvec(value).unwrap_or_default()
+}
+
+pub(crate) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
+    postcard::from_bytes(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_testkit::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Request>("request");
+        pin_postcard::<Reply>("reply");
+        pin_postcard::<Result<String, mnemon_api::Failure>>("operator_reply");
+    }
+}

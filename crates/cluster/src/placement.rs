@@ -1,0 +1,11 @@
+//! Chooses the nodes of tables and partitions, and balances them.
+
+pub(crate) mod allocator;
+pub(crate) mod balancing;
+pub(crate) mod leavers;
+pub(crate) mod local_databases;
+pub(crate) mod node_choice;
+pub(crate) mod relief;
+pub(crate) mod removed_nodes;
+pub(crate) mod substitutes;
+pub(crate) mod view;

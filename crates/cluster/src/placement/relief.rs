@@ -1,0 +1,51 @@
+//! Moves work away from this node while it remains a member.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::health::status::ClusterStatus;
+use crate::network::group_links::MAIN;
+use crate::network::wire::{Request, encode};
+use crate::replicas::failover::hand_over;
+
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
+
+impl ClusterStatus {
+    /// Makes other nodes the leaders of all groups that have another voter.
+    pub async fn hand_over_leadership(&self) -> Result<(), String> {
+        let mut kept = 0;
+        for copy in self.copies.all().iter().filter(|copy| copy.member.status().borrow().voters.len() > 1) {
+            hand_over(copy).await;
+            kept += usize::from(copy.member.leader() == Some(copy.member.membership().member));
+        }
+        if kept == 0 { Ok(()) } else { Err(format!("no other node has taken over {kept} of the groups yet")) }
+    }
+
+    /// Checks that the other nodes can hold all copies of every partition. The leader checks this again for each move.
+    pub fn check_can_shed(&self) -> Result<(), String> {
+        let tables = self.catalog.directory().everything_partitioned();
+        let copies = tables.iter().map(|(_, of)| usize::from(of.partition_layout.copies)).max();
+        let copies = copies.ok_or("the cluster has no partitioned tables")?;
+        match self.nodes().iter().filter(|node| !node.is_this && node.state == "up").count() {
+            others if others < copies => {
+                Err(format!("a table has {copies} copies, but only {others} other nodes are up"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks the leader to place all partitions on other nodes for a time.
+    pub async fn shed_partitions(&self, time: Duration) {
+        let (peers, until) = (&self.peers, Instant::now() + time);
+        while Instant::now() < until {
+            self.controller.leavers.overloaded.add(peers.own());
+            let leader =
+                self.copies.get(MAIN).and_then(|main| main.links.numbers().node_of(main.member.leader()?));
+            if let Some(leader) = leader.filter(|leader| *leader != peers.own()) {
+                drop(peers.links().call(leader, encode(&Request::Overloaded), ANNOUNCE_EVERY).await);
+            }
+            sleep(ANNOUNCE_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Passes each message and request of another node to its handler.
+
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
+use mnemon_replica::RaftReplica;
+use mnemon_store::Replica as _;
+use mnemon_table::{Catalog, TableError};
+
+use super::read_hints::{READ_HINTS, receive_read_hints};
+use super::{Services, forwarding, subscribers};
+use crate::eventual;
+use crate::membership::changes::{admit, admit_to_group, remove, remove_node};
+use crate::membership::standing;
+use crate::network::addresses::receive_address;
+use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::introductions::INTRODUCTION;
+use crate::network::sightings::GOSSIP_MESSAGE;
+use crate::network::wire::{
+    CONSENSUS, Holding, PROCESSES, PUBLISHED, ReplicaState, Reply, Request, decode, encode,
+};
+use crate::placement::allocator::ClusterTables;
+use crate::replicas::failover::demote_stopping_voter;
+use crate::replicas::groups::GroupController;
+
+/// How long a retiring replica waits for its in-flight writes.
+pub(crate) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
+
+/// Handles messages and requests from other nodes. The links own it, so its reference is weak.
+pub(crate) struct Dispatcher(pub(crate) Weak<ClusterTables>);
+
+impl Handler for Dispatcher {
+    fn receive(&self, from: &Peer, message: Vec<u8>) {
+        if let Some(cluster) = self.0.upgrade() {
+            receive_message(&cluster.controller, from, message);
+        }
+    }
+
+    fn answer(&self, from: Peer, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
+        let (cluster, request) = (self.0.upgrade(), decode(&request));
+        if let Some(Request::Process(request)) = &request {
+            return answer_process(
+                cluster.as_ref().map(|cluster| &*cluster.controller.services),
+                &from,
+                request,
+            );
+        }
+        Box::pin(async move {
+            let Some(cluster) = cluster else {
+                return encode(&Reply::Later("the node is stopping".to_owned()));
+            };
+            let GroupController { copies, peers, catalog, services, eventual, .. } = &cluster.controller;
+            let Some(main) = copies.get(MAIN) else {
+                return encode(&match request {
+                    Some(Request::Meet)
+                        if !copies.are_closed() && !peers.has_cluster.load(Ordering::SeqCst) =>
+                    {
+                        Reply::Alone { node: peers.own().0 }
+                    }
+                    _ => Reply::Later("the node is not in a cluster yet".to_owned()),
+                });
+            };
+            encode(&match request {
+                Some(Request::Join { node, kept }) => {
+                    admit(&main, copies, catalog, (node, kept), &from).await
+                }
+                Some(Request::Meet) => Reply::Member,
+                Some(Request::Hears(nodes)) => {
+                    Reply::Heard(nodes.into_iter().any(|node| peers.links().hears(NodeId(node))))
+                }
+                Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
+                Some(Request::Standing) => standing::describe(&main, catalog, from.node).await,
+                Some(Request::Here(address)) => {
+                    cluster.controller.leavers.leaving.remove(from.node);
+                    receive_address(peers, &from, address)
+                }
+                Some(
+                    news @ (Request::Overloaded
+                    | Request::Leaving
+                    | Request::LeaveStarted
+                    | Request::Stopping
+                    | Request::Closing
+                    | Request::Stalled),
+                ) => receive_announcement(&cluster.controller, &from, &news).await,
+                Some(Request::Survey { group }) => Reply::Holding(Holding::here(copies, group).await),
+                Some(Request::ClientPort) => {
+                    Reply::ClientPort(services.clients().and_then(|server| server.cluster_port()))
+                }
+                Some(Request::SentinelPort) => {
+                    Reply::ClientPort(services.clients().and_then(|server| server.sentinel_port()))
+                }
+                Some(Request::Subscribers(report)) => {
+                    subscribers::receive(&services.pubsub, from.node, &report)
+                }
+                Some(Request::Eventual(message)) => {
+                    eventual::answer(peers, eventual.get(), from.node, message).await
+                }
+                Some(Request::Partition(request)) => request.answer(eventual.get()).await,
+                Some(Request::Question(question)) => services.answer_question(question).await,
+                Some(Request::Alarms(news)) => services.receive_alarms(from.node, news).await,
+                Some(Request::Recover(survivors)) => {
+                    main.member.recover(survivors);
+                    Reply::Taken
+                }
+                Some(Request::CreateTable(schema)) => create_table(catalog, &schema).await,
+                Some(Request::Forwarded(protocol, request)) => {
+                    forwarding::serve(services, catalog, protocol, &request).await
+                }
+                Some(request) => match request.group().map(|group| copies.get(group)) {
+                    Some(Some(copy)) => {
+                        handle_group_request(&main.member, catalog, copy, request, &from).await
+                    }
+                    Some(None) => Reply::NoCopy,
+                    None => unknown(),
+                },
+                None => unknown(),
+            })
+        })
+    }
+
+    fn lost(&self, node: NodeId) {
+        self.for_each_shared_replica(node, |copy, number| copy.lost(number));
+    }
+
+    fn parted(&self, node: NodeId, silence: Duration) {
+        if let Some(cluster) = self.0.upgrade() {
+            cluster.controller.peers.note_disconnection(node);
+        }
+        self.for_each_shared_replica(node, |copy, number| copy.parted(number, silence));
+    }
+}
+
+impl Dispatcher {
+    /// Calls `what` for each local replica whose group includes `node`, passing the node's member ID. A
+    /// restarted node may also be known by an earlier ID.
+    fn for_each_shared_replica(&self, node: NodeId, what: impl Fn(&RaftReplica, u64)) {
+        for copy in self.0.upgrade().iter().flat_map(|cluster| cluster.controller.copies.all()) {
+            let numbers = copy.links.numbers().all().into_iter().filter(|(_, known)| *known == node);
+            numbers.for_each(|(number, _)| what(&copy.member, number));
+        }
+    }
+}
+
+/// Dispatches a message. Only an introduction is accepted from a node that is not a known member.
+fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u8>) {
+    let GroupController { peers, copies, catalog, services, .. } = controller;
+    let is_member = peers.members.number_of(from.node).is_some();
+    match message.pop() {
+        Some(INTRODUCTION) if !is_member => peers.receive_introduction(copies, from.node, &message),
+        _ if !is_member => {}
+        Some(CONSENSUS) => {
+            let Some((rest, group)) = message.split_last_chunk() else { return };
+            let Some((frame, number)) = rest.split_last_chunk() else { return };
+            if let Some(copy) = copies.get(u32::from_le_bytes(*group)) {
+                let number = u64::from_le_bytes(*number);
+                if copy.links.group() == MAIN {
+                    peers.introductions.record_received(number);
+                }
+                copy.links.numbers().meet(number, from.node);
+                copy.member.receive(number, frame);
+            }
+        }
+        Some(PUBLISHED) => services.pubsub.deliver(&message),
+        Some(PROCESSES) => {
+            if let Some(processes) = services.processes.get() {
+                processes.receive(&from.name, &message);
+            }
+        }
+        Some(GOSSIP_MESSAGE) => peers.receive_gossip(from.node, &message),
+        Some(READ_HINTS) => receive_read_hints(catalog, &message),
+        // Ignore introductions from known members, and message types of newer versions.
+        _ => {}
+    }
+}
+
+/// Records what another node has announced about itself.
+async fn receive_announcement(controller: &GroupController, from: &Peer, news: &Request) -> Reply {
+    let GroupController { peers, catalog, services, leavers, .. } = controller;
+    match news {
+        Request::Overloaded => leavers.overloaded.add(from.node),
+        Request::Leaving => {
+            leavers.leaving.add(from.node);
+            services.publish_leaving(&from.name);
+        }
+        Request::LeaveStarted => services.publish_leaving(&from.name),
+        Request::Stopping => peers.stopping.add(from.node),
+        Request::Closing => {
+            peers.closing.add(from.node);
+            catalog.finish_transactions().await;
+        }
+        Request::Stalled => peers.stalled.add(from.node),
+        _ => return unknown(),
+    }
+    Reply::Taken
+}
+
+fn unknown() -> Reply {
+    Reply::Refused(
+        "the receiving node runs an older version that does not support this request; upgrade it".to_owned(),
+    )
+}
+
+/// Handles a request addressed to this node's replica of a group.
+async fn handle_group_request(
+    main: &RaftReplica,
+    catalog: &Catalog,
+    copy: GroupCopy,
+    request: Request,
+    from: &Peer,
+) -> Reply {
+    match request {
+        Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
+        Request::Part { part, .. } => receive_snapshot_part(copy, from.node, part).await,
+        Request::Remove { number, .. } => remove(&copy, number).await,
+        Request::IsMember { number, .. } if copy.member.status().borrow().was_removed(number) => {
+            remove(&copy, number).await
+        }
+        Request::IsMember { .. } => Reply::Member,
+        Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
+        Request::DemoteSender { .. } => demote_stopping_voter(main, &copy, from.node).await,
+        Request::Retire { group } => {
+            catalog.leave_group(group, true);
+            // Requests still in flight after the timeout fail with an unknown outcome.
+            drop(tokio::time::timeout(RETIRE_WITHIN, copy.member.idle()).await);
+            Reply::Taken
+        }
+        Request::CatchUp { .. } => match copy.member.read().await {
+            Ok(()) => Reply::Taken,
+            Err(cause) => Reply::Later(cause.to_string()),
+        },
+        Request::Probe { .. } => Reply::Replica(ReplicaState::of(&copy.member)),
+        _ => unknown(),
+    }
+}
+
+/// Starts a process request immediately, so that a process's requests and messages stay in order.
+fn answer_process(services: Option<&Services>, from: &Peer, request: &[u8]) -> BoxFuture<'static, Vec<u8>> {
+    let member = services.filter(|services| services.peers.members.number_of(from.node).is_some());
+    let answer =
+        member.and_then(|services| services.processes.get()).map(|processes| processes.answer(request));
+    Box::pin(async move {
+        encode(&match answer {
+            Some(answer) => Reply::Ran(answer.await),
+            None => Reply::Later("the node is still starting, or is in another cluster".to_owned()),
+        })
+    })
+}
+
+async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
+    let Some(number) = copy.links.numbers().number_of(from) else {
+        return Reply::Refused("snapshot rejected: the sender is not a member of the group".to_owned());
+    };
+    match mnemon_platform::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
+        Ok(Ok(())) => Reply::Taken,
+        Ok(Err(cause)) => Reply::Refused(cause.to_string()),
+        Err(stopped) => Reply::Refused(stopped.to_string()),
+    }
+}
+
+async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
+    let Ok(schema) = serde_json::from_slice(schema) else {
+        return Reply::Refused(
+            "the receiving node cannot parse the table's schema; check that all nodes run the same \
+             version"
+                .to_owned(),
+        );
+    };
+    catalog.admin().try_create(schema).await.map_or_else(failed_change, |_| Reply::Taken)
+}
+
+fn failed_change(error: TableError) -> Reply {
+    Reply::Failed(error.after_routing().into())
+}

@@ -1,0 +1,115 @@
+//! The cluster as the router sees it.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use mnemon_links::{MAX_BODY_BYTES, NodeId};
+use mnemon_platform::waits::Wait;
+use mnemon_store::StoreError;
+use mnemon_table::router::{Protocol, Transport};
+use mnemon_table::{Catalog, Placing};
+
+use super::Services;
+use crate::network::group_links::MAIN;
+use crate::network::wire::{Reply, Request, decode, encode};
+use crate::placement::allocator::{ClusterTables, RUN_WITHIN};
+
+/// Maximum size of a forwarded request's reply, leaving space for the envelope.
+const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
+
+impl ClusterTables {
+    /// The nodes that are assigned a replica of a group. The main group is on all nodes.
+    fn assigned(&self, group: u32) -> Vec<u128> {
+        if group == MAIN { self.all_node_ids() } else { self.controller.nodes_of(group).unwrap_or_default() }
+    }
+
+    fn all_node_ids(&self) -> Vec<u128> {
+        self.controller.peers.members.all().into_values().map(|node| node.0).collect()
+    }
+}
+
+impl Transport for ClusterTables {
+    fn own_node(&self) -> u128 {
+        self.controller.peers.own().0
+    }
+
+    fn replicas(&self, group: u32) -> Vec<u128> {
+        let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
+        nodes.retain(|node| peers.can_reach(NodeId(*node)));
+        // If the connection closes or the node stalls during a request, its outcome is unknown.
+        nodes.sort_by_key(|node| (peers.stopping.has(NodeId(*node)), peers.is_avoided(NodeId(*node))));
+        nodes
+    }
+
+    fn other_nodes(&self, group: u32) -> Vec<u128> {
+        let (assigned, mut nodes) = (self.assigned(group), self.all_node_ids());
+        nodes.retain(|node| !assigned.contains(node) && self.controller.peers.can_reach(NodeId(*node)));
+        nodes
+    }
+
+    fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+        self.controller.services.traffic.sent.fetch_add(1, Relaxed);
+        let (links, request) =
+            (self.controller.peers.links().clone(), encode(&Request::Forwarded(protocol, request)));
+        Box::pin(async move {
+            if request.len() > MAX_BODY_BYTES {
+                return Err(StoreError::TooLarge { bytes: request.len(), limit: MAX_BODY_BYTES }.into());
+            }
+            let call = std::pin::pin!(links.call(NodeId(node), request, RUN_WITHIN));
+            let unknown = match Wait::Network.during(call).await.map(|reply| decode(&reply)) {
+                Ok(Some(Reply::Ran(reply))) => return Ok(Some(reply)),
+                Ok(None) => "the node that has the table sent a malformed reply".to_owned(),
+                Err(cause) if cause.is_outcome_unknown() => cause.to_string(),
+                Ok(Some(_)) | Err(_) => return Ok(None),
+            };
+            Err(StoreError::OutcomeUnknown(unknown).into())
+        })
+    }
+
+    fn quorum_wait(&self) -> Duration {
+        self.controller.timing.request_timeout
+    }
+
+    fn is_down(&self, group: u32) -> bool {
+        let is_away = |node: &u128| {
+            let absence = self.controller.peers.absence(NodeId(*node));
+            absence.is_some_and(|absence| absence.since.elapsed() >= self.quorum_wait())
+        };
+        self.controller.nodes_of(group).is_some_and(|nodes| !nodes.is_empty() && nodes.iter().all(is_away))
+    }
+
+    fn describe_outage(&self, group: u32) -> String {
+        self.refusal(group)
+    }
+}
+
+/// Runs a request that another node's router has forwarded.
+pub(crate) async fn serve(
+    services: &Services,
+    catalog: &Catalog,
+    protocol: Protocol,
+    request: &[u8],
+) -> Reply {
+    // There are no permits once this node is stopping.
+    let Ok(_running) = services.forwarded.try_acquire() else { return Reply::NoCopy };
+    services.traffic.received.fetch_add(1, Relaxed);
+    let reply = match protocol {
+        Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
+        Protocol::Commands | Protocol::CommandsWithHeader if let Some(server) = services.clients() => {
+            server.serve(protocol, request, MAX_REPLY_BYTES).await
+        }
+        Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
+        Protocol::Cut => catalog.admin().serve_cut(request).await,
+        Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
+        Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Backup => None,
+    };
+    reply.map_or(Reply::NoCopy, Reply::Ran)
+}
+
+/// The numbers of forwarded requests.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    pub(crate) sent: AtomicU64,
+    pub(crate) received: AtomicU64,
+}

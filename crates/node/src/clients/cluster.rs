@@ -1,0 +1,69 @@
+//! Connects the RESP server to the cluster.
+
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use mnemon_cluster::{ClientAddress, ClientServer, Cluster, ClusterStatus};
+use mnemon_resp::{ClusterMap, ClusterNode, Host, SentinelView, Topology};
+use mnemon_table::router::Protocol;
+
+/// The server and the cluster both refer to this weakly.
+pub(super) struct ClusterLink {
+    host: Weak<Host>,
+    cluster: ClusterStatus,
+    cluster_port: Option<u16>,
+}
+
+impl ClusterLink {
+    pub(super) fn connect(cluster: &mut Cluster, host: &Arc<Host>, cluster_port: Option<u16>) -> Arc<Self> {
+        let link = Arc::new(Self { host: Arc::downgrade(host), cluster: cluster.status(), cluster_port });
+        cluster.connect_clients(&(link.clone() as _));
+        host.set_topology(Arc::downgrade(&link) as _);
+        link
+    }
+}
+
+fn redis_nodes(nodes: Vec<ClientAddress>) -> Vec<ClusterNode> {
+    let convert = |ClientAddress { node, host, port, is_this }| ClusterNode {
+        id: format!("{node:032x}00000000"),
+        host,
+        port,
+        is_this,
+    };
+    nodes.into_iter().map(convert).collect()
+}
+
+impl Topology for ClusterLink {
+    fn map(&self, tables: &[String]) -> ClusterMap {
+        let (nodes, holders) = self.cluster.client_map(tables);
+        ClusterMap { nodes: redis_nodes(nodes), holders }
+    }
+}
+
+impl ClientServer for ClusterLink {
+    fn cluster_port(&self) -> Option<u16> {
+        self.cluster_port
+    }
+
+    fn sentinel_port(&self) -> Option<u16> {
+        self.host.upgrade()?.sentinel_port()
+    }
+
+    fn serve<'f>(
+        &self,
+        protocol: Protocol,
+        request: &'f [u8],
+        max_bytes: usize,
+    ) -> BoxFuture<'f, Option<Vec<u8>>> {
+        match self.host.upgrade() {
+            Some(host) => host.serve_commands(protocol, request, max_bytes),
+            None => Box::pin(std::future::ready(None)),
+        }
+    }
+
+    fn set_sentinel_nodes(&self, nodes: Vec<ClientAddress>, is_cut_off: bool) {
+        if let Some(host) = self.host.upgrade() {
+            host.set_sentinel_view(&SentinelView { nodes: redis_nodes(nodes), is_cut_off });
+        }
+    }
+}
