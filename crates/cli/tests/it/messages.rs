@@ -102,9 +102,9 @@ fn a_lab_that_cannot_create_its_directory_names_the_path() {
 /// Files whose messages name the command first and the Rust call second.
 const COMMAND_FIRST: &[&str] = &[
     // Alarms, startup log lines and the replies to `mnemon ctl leave` are written for operators.
-    "member/leaving.rs",
-    "member/local_databases.rs",
-    "member/outages.rs",
+    "membership/leaving.rs",
+    "placement/local_databases.rs",
+    "health/outages.rs",
 ];
 
 #[test]

@@ -35,6 +35,7 @@ mod rebuilds;
 mod record_options;
 mod records;
 mod released;
+mod released_catalog;
 mod remote;
 mod remote_commands;
 mod replica_storage;

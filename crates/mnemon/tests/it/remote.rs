@@ -280,7 +280,7 @@ async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     let schema = schema.placement(source.placement().clone()).build().unwrap();
     let reshape = Reshape::by_name(&source, &schema);
     assert_eq!(catalog.admin().reshape_table(source, schema, reshape).await.unwrap(), 1);
-    catalog.admin().change_table_storage("carts", Storage::Ram, Durability::default()).await.unwrap();
+    node.change_table_storage("carts", Storage::Ram, Durability::default()).await.unwrap();
     catalog.admin().change_copies("carts", CopyChange::Drop("n2".to_owned())).await.unwrap();
     node.place_table("carts", on(&["n1", "n2"])).await.unwrap();
     let schema = Schema::clone(&catalog.open("carts").await.unwrap().schema());

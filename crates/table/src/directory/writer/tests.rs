@@ -1,3 +1,5 @@
+//! Tests of the directory and its writer.
+
 use std::sync::Arc;
 
 use mnemon_store::{Durability, SystemClock, TableId};
