@@ -2,5 +2,6 @@
 
 pub(super) mod bulk_load;
 pub(super) mod cut;
+mod remote_pages;
 pub(super) mod restored_layout;
 pub(super) mod snapshot;

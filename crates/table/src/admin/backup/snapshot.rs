@@ -10,12 +10,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use mnemon_store::{Row, Snapshot};
 
+use super::remote_pages::RemotePages;
 use crate::admin::Admin;
 use crate::catalog::Catalog;
 use crate::directory::database_number;
 use crate::error::TableError;
 use crate::router::remote::Request;
-use crate::router::row_transfer::RemotePages;
 use crate::schema::Schema;
 use crate::table::Table;
 
