@@ -15,6 +15,11 @@ pub(super) struct ClusterLink {
 }
 
 impl ClusterLink {
+    #[allow(
+        unreachable_code,
+        unused_variables,
+        reason = "a build without replication has no `Cluster` value"
+    )]
     pub(super) fn connect(cluster: &mut Cluster, host: &Arc<Host>, cluster_port: Option<u16>) -> Arc<Self> {
         let link = Arc::new(Self { host: Arc::downgrade(host), cluster: cluster.status(), cluster_port });
         cluster.connect_clients(&(link.clone() as _));
