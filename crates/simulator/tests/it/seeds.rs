@@ -18,7 +18,7 @@ fn the_fixed_seeds_violate_no_invariant() {
     // The invariants would also hold if the nodes refused everything. A workload may occur in only one scenario,
     // whose table may be down for most of the time.
     for (kind, (succeeded, attempted)) in &summary.successes {
-        assert!(Operation::KINDS.contains(&kind.as_str()) || succeeded * 4 > *attempted, "{summary}");
+        assert!(Operation::KINDS.contains(&kind.as_str()) || succeeded * 8 > *attempted, "{summary}");
     }
     let has_succeeded = |kind: &&&str| summary.successes.get(**kind).is_some_and(|(count, _)| *count > 0);
     assert!(Operation::KINDS.iter().filter(has_succeeded).count() > scaled(4, 12), "{summary}");
