@@ -49,7 +49,7 @@ pub trait OperatorServer: Send + Sync {
     fn receive_alarms(&self, update: &str) -> Option<NodeReport>;
 }
 
-/// What a node tells the others about itself, together with its alarms.
+/// The settings that a node sends to its peers with its alarms.
 #[derive(Clone, Debug, Default)]
 pub struct NodeReport {
     /// The command that starts it, or empty if that is not configured.

@@ -1,4 +1,4 @@
-//! What a node does on behalf of other nodes, apart from replication.
+//! Serves requests from other nodes, apart from replication.
 
 pub(crate) mod client_ports;
 pub(crate) mod dispatcher;

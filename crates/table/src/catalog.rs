@@ -35,7 +35,7 @@ use loading::Loads;
 
 /// The tables that this node knows, both local and replicated.
 ///
-/// [`directory`](Self::directory) tells where they are, [`admin`](Self::admin) changes them, and
+/// [`directory`](Self::directory) locates them, [`admin`](Self::admin) changes them, and
 /// [`router`](Self::router) sends requests to them.
 #[derive(ThreadSafe)]
 pub struct Catalog {

@@ -10,7 +10,7 @@ pub(crate) struct Leavers {
     pub(crate) leaving: Departures,
     /// Nodes that have asked to be relieved of their partitions.
     pub(crate) overloaded: Departures,
-    /// A leave holds a receiver from its last check of this node's tables until it ends. Meanwhile, no table may
-    /// enter a group that is only on this node.
+    /// Has a receiver while this node is leaving, from the final check of its tables onwards. During that time, no
+    /// table may enter a group that is only on this node.
     pub(crate) own_removal: watch::Sender<()>,
 }

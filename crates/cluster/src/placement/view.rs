@@ -1,4 +1,4 @@
-//! What the tables know about the nodes and groups of the cluster.
+//! Answers the table layer's queries about the cluster's nodes and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

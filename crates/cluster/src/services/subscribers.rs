@@ -119,7 +119,7 @@ impl Subscribers {
     }
 }
 
-/// Connects the channels of this node to those of the others.
+/// Relays pub/sub messages between this node and its peers.
 pub(crate) struct PubSub {
     peers: Arc<Peers>,
     pub(crate) channels: OnceLock<Arc<Channels>>,

@@ -1,4 +1,4 @@
-//! What the cluster needs to run its replication groups on this catalog.
+//! The catalog's interface for the cluster's replication groups.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Release;

@@ -23,7 +23,7 @@ use crate::router::{Destination, Location, Peer};
 use crate::schema::{AccessMode, IndexSpec, Placement, Reshape, Schema, Storage};
 use crate::table::Table;
 
-/// Defines methods that call those of the same names on a part of the catalog.
+/// Defines methods that forward to a component of the catalog, under the same names.
 macro_rules! forward {
     (async $part:ident: $(fn $name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)*) => {$(
         #[cfg_attr(clippy, deprecated)]

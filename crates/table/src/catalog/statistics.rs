@@ -50,7 +50,7 @@ impl Catalog {
         open
     }
 
-    /// The number of commits so far, including those that expire or evict rows.
+    /// The total number of commits, including expiry and eviction commits.
     #[must_use]
     pub fn commits(&self) -> u64 {
         let mut commits = 0;

@@ -46,7 +46,7 @@ impl Synonyms {
         (self.compare)(one, other) == Some(Ordering::Equal)
     }
 
-    /// Whether a value equals another one that the collation distinguishes from it.
+    /// Whether an equal Rust value may have a different stored form under this collation, such as 1.5 and 1.50.
     pub(super) fn exist_for(&self, stored: TermRef<'_>, collation: &Collation) -> bool {
         let Some(value) = (self.load)(stored) else { return false };
         let leaves = leaves_of(&value);

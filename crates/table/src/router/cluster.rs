@@ -16,7 +16,7 @@ use crate::schema::{Placement, Storage};
 /// The future returned by a service of the cluster.
 pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
 
-/// What this node knows about its cluster's nodes and groups.
+/// This node's view of the cluster's nodes and replication groups.
 pub trait ClusterView: Send + Sync {
     /// Whether the group has this placement, according to this node's replica of the main group. Returns
     /// `false` if this node is the group's only node and is about to lose the rows, by leaving or stopping.
