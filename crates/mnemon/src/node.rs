@@ -343,8 +343,7 @@ impl Node {
     }
 
     /// Changes the storage of a table while it is in use, like Mnesia's `change_table_copy_type`. `durability` applies
-    /// to a local table on disk. While a local table moves to or from [`Storage::DiscOnly`], its writes fail with
-    /// [`Error::Transforming`].
+    /// to a local table on disk.
     ///
     /// # Errors
     /// [`Error::NoTable`]; [`Error::Unsupported`] without a data directory; [`Error::BadSchema`] if the new storage does

@@ -51,6 +51,7 @@ pub use call::{Attempting, Call, Outcome, Rejected};
 pub use cluster::{ClusterView, Placing, Redundancy};
 pub(crate) use destination::Layout;
 pub use destination::{Address, Destination, Location};
+pub(crate) use moves::Extent;
 pub use partial::{Applied, describe_partial_write};
 pub use transport::{Peer, Protocol, Transport};
 
@@ -264,10 +265,8 @@ impl Router {
     async fn attempt<C: Call>(&self, part: &mut Part<C>, deadline: Deadline) {
         let (call, to) = (&part.call, part.call.destination());
         let was_moving = self.is_moving(to);
-        // During a move, other nodes may already be writing to the new location.
         if to.is_for_client()
-            && self.moves.has(to.table())
-            && let Err(cause) = self.moves.agreed().await
+            && let Err(cause) = self.moves.agreed_on(to.table()).await
         {
             (part.reply, part.next) = (Some(C::failed(cause)), Next::Finish);
             return;

@@ -311,7 +311,7 @@ async fn until_done(ended: &AtomicBool, done: &AtomicI64, enough: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handles_and_subscriptions_go_on_while_the_rows_move() {
+async fn writes_and_subscriptions_continue_while_the_rows_move() {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
     let table = held.catalog.directory().replica("t").expect("the table");
@@ -325,16 +325,12 @@ async fn handles_and_subscriptions_go_on_while_the_rows_move() {
             while !ended.load(Ordering::SeqCst) {
                 let next = Record::new([TermRef::from(1i64), TermRef::from(written), TermRef::NIL])
                     .expect("a record");
-                match table.write(next.as_ref()).await {
-                    Ok(()) => {
-                        let read = table.read(&Term::Int(1)).await.expect("it is read").expect("it is there");
-                        assert_eq!(number(read.record(), 1), written, "a write is read where it was made");
-                        written += 1;
-                        done.store(written, Ordering::SeqCst);
-                    }
-                    Err(TableError::Transforming(_)) => tokio::task::yield_now().await,
-                    Err(other) => panic!("{other}"),
-                }
+                table.write(next.as_ref()).await.expect("a move fails no write");
+                let read = table.read(&Term::Int(1)).await.expect("it is read").expect("it is there");
+                assert_eq!(number(read.record(), 1), written, "a write is read where it was made");
+                written += 1;
+                done.store(written, Ordering::SeqCst);
+                tokio::task::yield_now().await;
             }
             written
         })

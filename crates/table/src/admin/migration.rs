@@ -16,6 +16,7 @@ mod duplicates;
 mod fence;
 pub(super) mod fencing;
 pub(super) mod layout_changes;
+mod local;
 mod plan;
 mod reshaping;
 mod restoring;

@@ -15,6 +15,7 @@ use super::moved::MovedTables;
 use super::{Directory, DirectoryWriter, LocalGroup, Partitioned};
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::router::Extent;
 use crate::router::remote::{Remote, Request};
 use crate::schema::Schema;
 use crate::table::Table;
@@ -137,7 +138,13 @@ impl SharedDirectory {
 
     /// Marks a table as moving until the returned guard is dropped.
     pub(crate) fn moving(&self, name: &str) -> Moving<'_> {
-        self.load().router.moves.begin(name);
+        self.load().router.moves.begin(name, Extent::Cluster);
+        Moving { directory: self, name: name.to_owned() }
+    }
+
+    /// Like `moving`, for a table that stays local.
+    pub(crate) fn moving_locally(&self, name: &str) -> Moving<'_> {
+        self.load().router.moves.begin(name, Extent::Node);
         Moving { directory: self, name: name.to_owned() }
     }
 }

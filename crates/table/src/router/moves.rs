@@ -1,9 +1,9 @@
-//! Tracks tables that are moving to other nodes or into partitions, and hands the operations that a move
+//! Tracks tables that are moving to other nodes, into partitions or to other storage, and hands the operations that a move
 //! rejects to the router.
 //!
 //! Invariant: a move ends only after the table's handles lead to the new location.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -19,10 +19,18 @@ use crate::error::TableError;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
+/// The nodes that a move concerns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    /// A local table is replaced by another, which needs no quorum.
+    Node,
+    Cluster,
+}
+
 /// The tables that are moving, by name.
 #[derive(Default)]
 pub(crate) struct Moves {
-    names: Mutex<BTreeSet<String>>,
+    names: Mutex<BTreeMap<String, Extent>>,
     /// Whether `names` is non-empty. Checking this first avoids the lock in the common case that no table is
     /// moving.
     any: AtomicBool,
@@ -31,9 +39,10 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    pub(crate) fn begin(&self, name: &str) {
+    pub(crate) fn begin(&self, name: &str, extent: Extent) {
         let mut names = self.names.lock();
-        names.insert(name.to_owned());
+        let known = names.entry(name.to_owned()).or_insert(extent);
+        *known = extent.max(*known);
         self.any.store(true, Ordering::SeqCst);
     }
 
@@ -73,7 +82,14 @@ impl Moves {
 
     #[inline]
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.has_any() && self.names.lock().contains(name)
+        self.has_any() && self.names.lock().contains_key(name)
+    }
+
+    /// Like [`agreed`](Self::agreed), but only if the cluster is moving this table. Other nodes may then already be
+    /// writing to its new location.
+    pub(crate) async fn agreed_on(&self, name: &str) -> Result<(), TableError> {
+        let is_moving = self.has_any() && self.names.lock().get(name) == Some(&Extent::Cluster);
+        if is_moving { self.agreed().await } else { Ok(()) }
     }
 }
 
@@ -193,10 +209,7 @@ impl TableVersion {
         if self.is_remote() {
             return Ok(());
         }
-        if self.router.moves.has(&self.name()) {
-            // Other nodes may already be writing to the new location.
-            self.router.moves.agreed().await?;
-        }
+        self.router.moves.agreed_on(&self.name()).await?;
         match self.replica().read().await {
             // The replica was removed during the wait. The caller finds the handle redirected.
             Err(StoreError::Closed) if self.has_gone_on() => return Ok(()),

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use super::cluster::Placing;
 use super::deadline::PAUSES;
 use super::remote::{Node, Request, TableCall};
-use super::*;
+use super::{Extent, *};
 use crate::directory::Partitioned;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -168,7 +168,7 @@ async fn a_request_that_is_prepared_again_keeps_its_deadline() {
 async fn an_unsupported_call_fails_at_once_while_its_table_is_moving() {
     let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
     assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
-    router.moves.begin("t");
+    router.moves.begin("t", Extent::Cluster);
     let unsupported = Outcome::Rejected(Rejected::Unsupported);
     let (call, outcome) = router.call(scripted(false, &[unsupported])).await.unwrap();
     assert_eq!((outcome, call.tried.into_inner()), (unsupported, vec![1]));

@@ -83,7 +83,7 @@ impl Admin {
         let changing = self.changing.lock().await;
         listed.check_cancelled()?;
         self.directory().user_table(source.name())?.check_schema_is(&source)?;
-        listed.end(self.move_table(changing, schema, None, &listed).await).map(drop)
+        listed.end(self.migrate_locally(changing, schema, &listed).await)
     }
 }
 

@@ -1,10 +1,9 @@
-//! Moves a table's rows to or from disk-only storage, transforms a disk-only table, rebuilds the keys of a local
-//! table, or restores one with a unique index.
+//! Copies a local table that is locked against writes, to transform a disk-only table or to restore one with a unique
+//! index.
 //!
-//! Disk-only rows have a different layout and may not fit in memory. They are therefore copied in batches
-//! into a hidden table, which replaces the old one in a single log entry, so recovery finds one or the other.
-//! Writes are rejected during the copy, and reads continue. Handles and subscriptions switch to the new
-//! table, and the old rows are kept for snapshots that reference them.
+//! The rows are copied in batches into a hidden table, which replaces the old one in a single log entry, so recovery finds
+//! one or the other. Reads continue. Handles and subscriptions switch to the new table, and the old rows are kept for
+//! snapshots that reference them.
 
 use std::sync::Arc;
 
@@ -16,39 +15,32 @@ use crate::admin::backup::bulk_load::BulkLoad;
 use crate::admin::jobs::changes::ChangeGuard;
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::rekeying::Rekeying;
-use crate::schema::{Schema, Storage};
+
+use crate::schema::Schema;
 use crate::table::Table;
 
 /// Transforms a row during a move.
 pub(crate) type RowMapping = Box<dyn Fn(&Row) -> Result<Row, TableError> + Send>;
 
-/// Whether this storage change requires copying the rows.
-pub(super) fn copies_rows(from: Storage, to: Storage) -> bool {
-    from != to && (from == Storage::DiscOnly || to == Storage::DiscOnly)
-}
-
 impl Admin {
-    /// Copies a table's rows into a new table with `schema`, which replaces it. Returns the number of
+    /// Transforms a table's rows into a new table with `schema`, which replaces it. Returns the number of
     /// records.
-    pub(crate) async fn move_table(
+    pub(super) async fn transform_on_disc(
         &self,
         changing: MutexGuard<'_, ()>,
         schema: Schema,
-        mapping: Option<RowMapping>,
+        mapping: RowMapping,
         listed: &ChangeGuard<'_>,
     ) -> Result<u64, TableError> {
         let old = self.directory().user_table(schema.name())?.newest_handle();
-        let is_reshaped = mapping.is_some();
+
         let mut bulk_load = self.begin_move(changing, schema).await?;
         listed.begin()?;
         // Wait for running commits and block further writes.
         old.set_version(old.next_schema_version(), true).await?;
-        if is_reshaped {
-            bulk_load.table().begin_layout_change(&bulk_load.table().schema());
-        }
+        bulk_load.table().begin_layout_change(&bulk_load.table().schema());
         let job = listed.job();
-        let rows = copy_rows(&old, &mut bulk_load, mapping, job).await?;
+        let rows = copy_rows(&old, &mut bulk_load, Some(mapping), job).await?;
         bulk_load.complete(job).await.map(|()| rows)
     }
 
@@ -89,7 +81,6 @@ async fn copy_rows(
     let phase = if mapping.is_some() { "transforming" } else { "copying records" };
     job.enter(phase, old.first_version().size() as u64);
     let (mut scan, mut count) = (Scan::all(), 0);
-    let mut rekeying = Rekeying::between(&old.schema(), &bulk_load.table().schema());
     loop {
         let (source, mut own) = (old.clone(), scan);
         // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
@@ -104,10 +95,7 @@ async fn copy_rows(
         let rows: Result<_, TableError>;
         (scan, mapping, rows) = page;
         let Some(rows) = rows? else { return Ok(count) };
-        let (mut rows, records) = rows?;
-        if let Some(rekeying) = &mut rekeying {
-            rows = rows.iter().map(|row| rekeying.convert(row)).collect::<Result<_, _>>()?;
-        }
+        let (rows, records) = rows?;
         bulk_load.put(&rows).await?;
         count += records;
         job.advance(rows.len() as u64);

@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 
 use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
 
-use super::moving::copies_rows;
 use crate::admin::{Admin, LayoutChange};
 use crate::boxed::Boxed;
 use crate::directory::definition;
@@ -43,8 +42,8 @@ impl Admin {
     /// storage; a RAM table restarts empty. [`Admin::changes`] reports the progress. Moving to disk writes
     /// O(rows) data. The change continues if the future is dropped. Must be called inside a tokio runtime.
     ///
-    /// Changing to or from disk-only storage copies the rows, and writes fail with `Transforming` during the
-    /// copy. Handles and subscriptions stay valid. The old rows stay in memory until no snapshot references
+    /// Changing to or from disk-only storage copies the rows. Writes continue, and wait only for the final
+    /// switch. Handles and subscriptions stay valid. The old rows stay in memory until no snapshot references
     /// them. Writes O(rows) data to the log.
     ///
     /// For a replicated table or database, this is a [`change_layout`](Self::change_layout).
@@ -78,10 +77,10 @@ impl Admin {
                 if copies_rows(table.schema().storage(), storage) {
                     let schema = table.schema().alter().storage(storage).durability(durability).build();
                     let moved = match schema {
-                        Ok(schema) => admin.move_table(changing, schema, None, &listed).await,
+                        Ok(schema) => admin.migrate_locally(changing, schema, &listed).await,
                         Err(refused) => Err(refused),
                     };
-                    return listed.end(moved.map(drop));
+                    return listed.end(moved);
                 }
                 listed.begin()?;
                 listed.end(admin.change_storage(&table, storage, durability, listed.job()).await)
@@ -133,6 +132,11 @@ impl Admin {
         let (id, definition, job) = (table.id(), definition(schema)?, job.clone());
         blocking(self, move || controller.publish_rewrite(id, definition, &job)).await
     }
+}
+
+/// Disk-only rows have another layout, and may not fit in memory.
+fn copies_rows(from: Storage, to: Storage) -> bool {
+    from != to && (from == Storage::DiscOnly || to == Storage::DiscOnly)
 }
 
 async fn blocking(

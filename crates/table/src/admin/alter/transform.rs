@@ -127,7 +127,7 @@ impl Admin {
                 table.check_schema_is(&source)?;
                 if table.schema().storage() == Storage::DiscOnly {
                     let mapping = row_mapping(schema.clone(), change);
-                    return listed.end(admin.move_table(changing, schema, Some(mapping), &listed).await);
+                    return listed.end(admin.transform_on_disc(changing, schema, mapping, &listed).await);
                 }
                 listed.begin()?;
                 listed.end(admin.transform(&table, schema, change, listed.job()).await)

@@ -106,7 +106,7 @@ impl Admin {
     }
 
     /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
-    /// old table refer to the new one. The old table must not be written during the load.
+    /// old table refer to the new one. The old table must be locked against writes before the load completes.
     pub(in crate::admin) async fn begin_move<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -383,8 +383,8 @@ impl<'c> BulkLoad<'c> {
                 self.admin.groups().wait_for_nodes().await;
                 Ok(())
             }
-            LoadMode::Aside { schema, .. } => {
-                self.index(schema, job).await?;
+            LoadMode::Aside { .. } => {
+                self.build_indexes(job).await?;
                 job.decide()?;
                 self.install().await
             }
@@ -402,8 +402,9 @@ impl<'c> BulkLoad<'c> {
         placeholder.open(fence.as_mut()).await
     }
 
-    async fn index(&self, schema: &Schema, job: &Arc<SchemaJob>) -> Result<(), TableError> {
-        let known = self.table.copy().indexed();
+    /// Builds the indexes that a hidden table lacks.
+    pub(in crate::admin) async fn build_indexes(&self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
+        let (schema, known) = (self.table.schema().clone(), self.table.copy().indexed());
         for index in schema.index_ids().iter().filter(|index| !known.contains(index)) {
             self.admin.build_index(&self.table, index, job).await?;
         }

@@ -21,7 +21,7 @@ use crate::schema::Placement;
 use crate::table::Table;
 
 /// After this many fences have been lifted, the next one has no time limit. Writes may be outpacing the copy.
-const LIFTED_MAX: u8 = 3;
+pub(super) const LIFTED_MAX: u8 = 3;
 
 /// Blocks writes to the source until it is dropped.
 pub(super) enum Fenced<'m> {
@@ -118,6 +118,11 @@ impl<'m> LocalLock<'m> {
         // This waits for running commits.
         local.set_version(local.next_schema_version(), true).await?;
         Ok(lock)
+    }
+
+    /// Leaves a table locked, because its handles now lead to its successor.
+    pub(super) fn keep(self) {
+        std::mem::forget(self);
     }
 
     /// Durably marks the table as replaced. It then stays locked until the outcome of its job is known, even across

@@ -6,6 +6,7 @@ use mnemon_store::{Occupied, SchemaChange, Store, TableId, TableReplica};
 
 use crate::directory::DirectoryWriter;
 use crate::directory::encoding::{ASIDE, Located, MAIN, database_number};
+use crate::router::Extent;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
@@ -28,7 +29,7 @@ impl DirectoryWriter<'_> {
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {
-                self.router.moves.begin(of);
+                self.router.moves.begin(of, Extent::Cluster);
             }
         }
         let occupied = match database_number(name) {

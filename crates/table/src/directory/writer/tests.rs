@@ -6,6 +6,7 @@ use mnemon_store::{Durability, SystemClock, TableId};
 
 use crate::directory::opened::OpenedTable;
 use crate::directory::{PARTITIONS, Partitioned, Placeholder, encoding};
+use crate::router::Extent;
 use crate::schema::{AccessMode, Placement, Schema, Storage, parse_attributes};
 use crate::{Catalog, CopyChange, Table, TableError};
 
@@ -36,7 +37,7 @@ async fn readers_see_all_of_a_change_or_none_of_it() {
 async fn a_move_ends_only_after_the_new_location_is_published() {
     let catalog = Arc::new(catalog());
     create(&catalog, "t").await.unwrap();
-    catalog.router.moves.begin("t");
+    catalog.router.moves.begin("t", Extent::Cluster);
     let (mut writer, observer) = (catalog.write_directory(), catalog.clone());
     writer.set_replica("t", None);
     writer.afterwards(move || assert!(observer.get("t").is_err() && observer.is_moving("t")));

@@ -1,0 +1,49 @@
+//! Migrates a local table to another local table, which has other storage or another key order.
+//!
+//! No other node takes part, so there is no job, and a crash leaves either the old table or the new one.
+
+use mnemon_control::AttemptId;
+use tokio::sync::MutexGuard;
+
+use super::fence::{Fenced, LIFTED_MAX};
+use super::target::Target;
+use super::{Copying, Migration};
+use crate::admin::Admin;
+use crate::admin::jobs::changes::ChangeGuard;
+use crate::error::TableError;
+use crate::rekeying::Rekeying;
+use crate::schema::Schema;
+
+impl Admin {
+    /// Replaces a local table with a copy that has `schema`. Writes continue, and wait only during the switch.
+    pub(in crate::admin) async fn migrate_locally(
+        &self,
+        changing: MutexGuard<'_, ()>,
+        schema: Schema,
+        listed: &ChangeGuard<'_>,
+    ) -> Result<(), TableError> {
+        let source = &self.directory().user_table(schema.name())?.newest_handle();
+        let (before, progress) = (&Schema::clone(&source.schema()), listed.job());
+        let _moving = self.directory.moving_locally(before.name());
+        let rekeying = Rekeying::between(before, &schema);
+        let load = self.begin_move(changing, schema).await?;
+        listed.begin()?;
+        // Otherwise writes would wait while the indexes are built.
+        load.build_indexes(progress).await?;
+        // The fence is never lifted, because it waits for no other node.
+        let copying = Copying {
+            rekeying,
+            lifted_fences: LIFTED_MAX,
+            ..Copying::new(Target::Table(Box::new(load)), None)
+        };
+        let migration = Migration { admin: self, source, before, progress, attempt: AttemptId(0) };
+        let (Copying { target: Target::Table(mut load), fenced: Some(Fenced::Local(lock)), .. }, _) =
+            migration.fill(copying).await?
+        else {
+            return Err(TableError::Transforming(source.name()));
+        };
+        load.complete(progress).await?;
+        lock.keep();
+        Ok(())
+    }
+}
