@@ -364,7 +364,7 @@ mod tests {
         );
         let (_, ended) = served(&service, &cast).await;
         assert!(matches!(ended, ExitReason::Normal));
-        assert_eq!(service.tables.catalog.directory().replica("t").unwrap().size(), 1);
+        assert_eq!(service.tables.catalog.directory().replica("t").unwrap().local().unwrap().size(), 1);
     }
 
     proptest! {

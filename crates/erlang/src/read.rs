@@ -56,10 +56,10 @@ impl Read {
     /// Runs the read. If `is_dirty` is set, reads the local copy without checking that it is up to date.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
         match self {
-            Self::Key(key) if is_dirty => table.dirty_lookup(key),
+            Self::Key(key) if is_dirty => table.local()?.dirty_lookup(key),
             Self::Key(key) => table.lookup(key).await,
             Self::Page(page) => Box::pin(page.run(table)).await,
-            Self::Index { attribute, value } if is_dirty => table.dirty_index_read(attribute, value),
+            Self::Index { attribute, value } if is_dirty => table.local()?.dirty_index_read(attribute, value),
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
             Self::Search(search) => search.run(table, is_dirty).await,
         }

@@ -145,8 +145,8 @@ impl Search {
             query = query.sorted_by(&table.schema(), Sort { keys: vec![key], after: Vec::new() })?;
         }
         match (access, &self.pattern) {
-            (Access::Dirty, None) => table.dirty_select(&query),
-            (Access::Dirty, Some(pattern)) => table.dirty_match_object(pattern),
+            (Access::Dirty, None) => table.local()?.dirty_select(&query),
+            (Access::Dirty, Some(pattern)) => table.local()?.dirty_match_object(pattern),
             (Access::Consistent, None) => table.select(&query).await,
             (Access::Consistent, Some(pattern)) => table.match_object(pattern).await,
             (Access::Transaction(transaction), None) => transaction.select(table, &query).await,

@@ -107,19 +107,23 @@ fn write(record: &Record, terms: &[Term], schema: Schema) {
     let mut key_bytes = Vec::new();
     schema.encode_key(key, &mut key_bytes);
     let table = test_table::table(schema);
-    match table.dirty_write(record.as_ref()) {
+    match table.local().expect("the table is local").dirty_write(record.as_ref()) {
         Ok(()) => assert!(fits, "{record:?} was accepted despite a type mismatch"),
         Err(error) => assert!(!fits && matches!(error, TableError::BadRecord { .. }), "{record:?}: {error}"),
     }
-    let found = table.dirty_read(key).expect("the table is there");
+    let found = table.local().expect("the table is local").dirty_read(key).expect("the table is there");
     let found = found.map(|object| object.to_record().expect("tables hold records"));
     assert_eq!(found.as_ref(), fits.then_some(record), "a read must find the record only if it was accepted");
     if fits {
         let mut bytes = Vec::new();
         table.schema().key_of(record.as_ref(), &mut bytes);
         assert_eq!(bytes, key_bytes, "a record and its key term must encode to the same key");
-        assert_eq!(table.dirty_delete_object(record.as_ref()), Ok(true), "the record must be deletable");
-        assert_eq!(table.size(), 0);
+        assert_eq!(
+            table.local().expect("the table is local").dirty_delete_object(record.as_ref()),
+            Ok(true),
+            "the record must be deletable"
+        );
+        assert_eq!(table.local().expect("the table is local").size(), 0);
     }
 }
 

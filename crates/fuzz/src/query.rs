@@ -93,7 +93,11 @@ fn select(query: &Query, schema: Schema, records: &[Record]) {
     let mut model = Model::new(kind);
     let table = test_table::table(schema);
     for record in records {
-        table.dirty_write(record.as_ref()).expect("attributes of any type take all records");
+        table
+            .local()
+            .expect("the table is local")
+            .dirty_write(record.as_ref())
+            .expect("attributes of any type take all records");
         model.write(record);
     }
     let plan = query.plan(kind, &indexes);
@@ -127,7 +131,7 @@ fn check_bounds(plan: &Plan) {
 
 /// Runs the query, and checks that a snapshot read and a dirty read return the same records.
 fn ask(table: &Arc<Table>, query: &Query) -> Vec<Record> {
-    let found = table.dirty_select(query).expect("the table is there");
+    let found = table.local().expect("the table is local").dirty_select(query).expect("the table is there");
     let found: Vec<Record> =
         found.iter().map(|object| object.to_record().expect("tables hold records")).collect();
     let of_one_state = test_table::at_once(table.select(query)).expect("the table is there");

@@ -157,7 +157,7 @@ fn write_table_metrics(tables: &[Arc<Table>], text: &mut Exposition) {
     let mut oldest_first: Vec<&Arc<Table>> = tables.iter().collect();
     oldest_first.sort_by_key(|table| table.id());
     let rows: Vec<(String, TableInfo)> =
-        oldest_first.iter().map(|table| (table.name(), table.info())).collect();
+        oldest_first.iter().map(|table| (table.name(), table.recent_info())).collect();
     let (labelled, others) = rows.split_at(rows.len().min(TABLE_LABELS_MAX));
     for (name, kind, help, value) in PER_TABLE {
         let mut metric = text.metric(name, kind, help);

@@ -24,7 +24,8 @@ const PAGE_MAX: usize = 10_000;
 /// `/api/v1/status`. O(tables × shards).
 pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
     let catalog = node.catalog();
-    let tables: Vec<TableInfo> = catalog.directory().tables_here().iter().map(|table| table.info()).collect();
+    let tables: Vec<TableInfo> =
+        catalog.directory().tables_here().iter().map(|table| table.recent_info()).collect();
     let checks = node.checks();
     let ready = checks.iter().all(|check| check.failure.is_none() || check.weight == Weight::Notice);
     let failures: Vec<String> = checks
@@ -175,7 +176,7 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
 }
 
 pub(crate) fn summary(table: &Table) -> api::TableSummary {
-    let info = table.info();
+    let info = table.recent_info();
     api::TableSummary {
         name: table.name(),
         kind: table.kind().as_str().to_owned(),

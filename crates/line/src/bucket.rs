@@ -57,8 +57,8 @@ fn full() -> BucketError {
 /// Whether a table has at least `max_keys` keys. A remote or partitioned table is counted only once its cached
 /// size has reached the limit, so that other writes need no additional request.
 async fn is_full(table: &Arc<Table>, max_keys: usize) -> Result<bool, TableError> {
-    if !table.is_remote() {
-        return Ok(table.size() >= max_keys);
+    if let Some(rows) = table.here() {
+        return Ok(rows.size() >= max_keys);
     }
     let _watch = table.watch_info();
     Ok(table.recent_info().size >= max_keys && table.current_info().await?.size >= max_keys)

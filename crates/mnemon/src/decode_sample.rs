@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mnemon_table::query::Query;
 use mnemon_table::schema::Schema;
-use mnemon_table::{RecordScan, Table, TableError as Error};
+use mnemon_table::{LocalTable, RecordScan, Table, TableError as Error};
 use mnemon_term::{RecordRef, TermRef};
 use serde::de::DeserializeOwned;
 
@@ -31,7 +31,9 @@ impl DecodeSample {
     /// Samples the table as `T`. The sample is empty if the table cannot currently be read.
     pub(crate) fn of<T: DeserializeOwned>(table: &Table) -> Self {
         let (mut trial, schema) = (Self::default(), table.schema());
-        let (Ok(layout), Ok(snapshot)) = (Layout::for_reading::<T>(&schema), table.snapshot()) else {
+        let (Ok(layout), Ok(snapshot)) =
+            (Layout::for_reading::<T>(&schema), table.local().and_then(LocalTable::snapshot))
+        else {
             return trial;
         };
         for row in table.pages(&snapshot).map_while(Result::ok).flatten() {

@@ -64,6 +64,7 @@ impl Keys {
         table: &TableVersion,
         key: &K,
     ) -> Result<Option<Row>, Error> {
+        let table = table.local()?;
         match to_int(key) {
             // Encoding an integer key in place avoids a copy, which saves a third of the time of a read from a
             // large table.

@@ -84,7 +84,7 @@ fn catch_loader_panic(catalog: &Catalog, work: impl FnOnce() -> Result<(), Strin
 fn load(loading: Loading, catalog: &Catalog, monotonic_clock: &SystemMonotonicClock) -> Result<(), String> {
     let tables = loading.tables().count();
     let loaded = |table: &Table| {
-        let (name, rows) = (table.name(), table.size());
+        let (name, rows) = (table.name(), table.recent_info().size);
         match table.damage() {
             Some(cause) => {
                 tracing::error!(

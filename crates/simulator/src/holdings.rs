@@ -40,7 +40,7 @@ pub(crate) fn rows_in_memory(cluster: &Cluster, table: &Table) -> BTreeSet<Strin
                     None => replica.key_bytes(&Term::from(insert.key.as_str())),
                 };
                 // This read needs no clock, which only the node's own process may use.
-                if replica.copy().get_including_expired(&key).is_some() {
+                if replica.here().is_some_and(|rows| rows.copy().get_including_expired(&key).is_some()) {
                     held.insert(insert.key.clone());
                 }
             }

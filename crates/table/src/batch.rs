@@ -43,7 +43,7 @@ impl TableVersion {
     /// let table = catalog.admin().create(Schema::builder("t").build()?).await?;
     /// let record = |key: i64| Record::new(&[Term::from(key), Term::from("value")]);
     /// table.write_all(&[record(1)?, record(2)?]).await?;
-    /// assert_eq!(table.size(), 2);
+    /// assert_eq!(table.count_rows().await?, 2);
     /// # Ok(()) }
     /// ```
     pub async fn write_all(&self, records: &[Record]) -> Result<(), TableError> {
@@ -118,10 +118,10 @@ impl TableVersion {
     /// rows replaced.
     async fn submit_checked(&self, epoch: u64, ops: Vec<Op<'_>>, counts: bool) -> Result<u64, TableError> {
         let table = self.id();
-        if self.is_remote() {
+        let Some(rows) = self.here() else {
             let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();
             return self.commit_elsewhere(Prepared::new(epoch, ops)).await;
-        }
+        };
         let keys: Vec<Vec<u8>> = ops.iter().filter_map(|op| op.key().map(<[u8]>::to_vec)).collect();
         let commit = Commit {
             time_ms: self.store().now_ms(),
@@ -136,7 +136,7 @@ impl TableVersion {
         for outcome in applied.outcomes {
             outcome.map_err(|cause| TableError::Refused { table: self.name(), cause })?;
         }
-        keys.iter().for_each(|key| self.evict_if_over_limit(Some(key)));
+        keys.iter().for_each(|key| rows.evict_if_over_limit(Some(key)));
         Ok(replaced)
     }
 

@@ -47,6 +47,7 @@ use mnemon_derive::ThreadSafe;
 use mnemon_store::{Group, Store, TableId};
 
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Router;
 use crate::table::Table;
 use opened::OpenedTable;
@@ -189,6 +190,11 @@ impl Directory {
     pub(crate) fn handles(&self) -> impl Iterator<Item = &Arc<Table>> {
         let databases = self.local.databases().map(|(_, table)| table);
         databases.chain(self.entries.values().filter_map(|entry| entry.replica.as_ref()))
+    }
+
+    /// The rows behind [`handles`](Self::handles).
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &LocalTable> {
+        self.handles().filter_map(|table| table.here())
     }
 
     /// The user tables on this node, sorted by name.

@@ -434,7 +434,7 @@ mod tests {
         let mut events = table.subscribe(Detail::Simple, None).unwrap();
         catalog.admin().drop_table("t").await.unwrap();
         assert!(events.recv().await.is_none());
-        assert!(matches!(table.dirty_read(&Term::Int(1)), Err(TableError::NoTable(_))));
+        assert!(matches!(table.local().unwrap().dirty_read(&Term::Int(1)), Err(TableError::NoTable(_))));
     }
 
     #[tokio::test]
@@ -447,7 +447,7 @@ mod tests {
         let mut events = old.subscribe(Detail::Simple, None).unwrap();
         let mut waiting = std::pin::pin!(events.recv());
         assert!(waiting.as_mut().now_or_never().is_none());
-        old.hand_over_subscribers(&new);
+        old.local().unwrap().hand_over_subscribers(new.local().unwrap());
         assert!(matches!(waiting.now_or_never(), Some(Some(Event::Lagged))));
     }
 }

@@ -353,7 +353,7 @@ mod tests {
             assert_eq!(waiter.await.unwrap(), page("home"));
         }
         assert_eq!(loads.load(Ordering::SeqCst), 1);
-        assert!(table.dirty_read(&Term::from("/")).unwrap().is_some());
+        assert!(table.local().unwrap().dirty_read(&Term::from("/")).unwrap().is_some());
     }
 
     #[tokio::test]
@@ -365,7 +365,7 @@ mod tests {
                 ["url", second, "hits"].into_iter().fold(Schema::builder("pages"), add).build().unwrap();
             let record = Prepared::new(table.schema_epoch(), page("home"));
             table.begin_layout_change(&next.with_defaults(&table.schema(), &[Term::Int(0)]).unwrap());
-            table.store().begin_schema_epoch(table.copy());
+            table.begin_schema_epoch();
             let fetched =
                 table.fetch(&Term::from("/"), |_| async { Ok::<_, String>(Load::Commit(record)) }).await;
             let extended =
@@ -373,7 +373,7 @@ mod tests {
             let expected =
                 if is_returned { Ok(extended) } else { Err(TableError::Transforming(table.name())) };
             assert_eq!(fetched.and_then(|fetched| fetched.to_record()), expected);
-            assert_eq!(table.size(), 0);
+            assert_eq!(table.local().unwrap().size(), 0);
         }
     }
 
@@ -382,7 +382,7 @@ mod tests {
         let table = pages().await;
         let loader = |_| async { Ok::<_, String>(Load::Ignore(page("secret").into())) };
         assert_eq!(table.fetch(&Term::from("/"), loader).await.unwrap().to_record().unwrap(), page("secret"));
-        assert!(table.dirty_read(&Term::from("/")).unwrap().is_none());
+        assert!(table.local().unwrap().dirty_read(&Term::from("/")).unwrap().is_none());
     }
 
     #[tokio::test]

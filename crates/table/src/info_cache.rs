@@ -72,14 +72,14 @@ impl Table {
 
 async fn refresh_while_watched(cache: Arc<Mutex<InfoCache>>, mut table: Arc<Table>) {
     while !table.is_dropped() && table.router.cluster().is_some() {
-        if table.is_remote() {
-            // While a replica is unreachable, the cache keeps its last value.
-            drop(table.current_info().await);
-        } else {
+        if let Some(rows) = table.here() {
             // Callers see this value first if the local replica is removed.
             let request = cache.lock().begin_request();
-            let info = table.info();
+            let info = rows.info();
             cache.lock().store(request, info);
+        } else {
+            // While a replica is unreachable, the cache keeps its last value.
+            drop(table.current_info().await);
         }
         // The task must not keep the rows in memory after the last handle is dropped.
         drop(table);
@@ -100,14 +100,19 @@ fn continue_or_finish(cache: &Mutex<InfoCache>) -> Option<Arc<InfoWatch>> {
 }
 
 impl TableVersion {
-    /// Like [`info`](Self::info), but returns the cached statistics of a remote or partitioned table. They are
+    /// Like [`LocalTable::info`](crate::LocalTable::info), but returns the cached statistics of a remote or partitioned table. They are
     /// zero until the first refresh. See [`Table::watch_info`].
     #[must_use]
     pub fn recent_info(&self) -> TableInfo {
-        if !self.is_remote() || self.is_dropped() {
-            return self.info();
+        if let Some(rows) = self.here() {
+            return rows.info();
         }
-        self.info_cache.lock().latest.as_ref().map_or(TableInfo::EMPTY, |(_, info)| info.clone())
+        self.info_cache
+            .lock()
+            .latest
+            .as_ref()
+            .filter(|_| !self.is_dropped())
+            .map_or(TableInfo::EMPTY, |(_, info)| info.clone())
     }
 
     /// Like [`info_anywhere`](Self::info_anywhere), but a local replica first catches up, as for a read. Also
@@ -117,11 +122,9 @@ impl TableVersion {
     /// `NoTable`, `NoQuorum`, `Loading`.
     pub async fn current_info(&self) -> Result<TableInfo, TableError> {
         let request = self.info_cache.lock().begin_request();
-        let info = if self.is_remote() || self.has_left().await? {
-            self.ask(Request::Info).await?.info()?
-        } else {
-            self.check_exists()?;
-            self.info()
+        let info = match self.caught_up_rows().await? {
+            Some(rows) => rows.check_exists().map(|()| rows.info())?,
+            None => self.ask(Request::Info).await?.info()?,
         };
         self.info_cache.lock().store(request, info.clone());
         Ok(info)

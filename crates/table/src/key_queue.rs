@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::router::remote::{RemoteSession, Reply, Request};
 use crate::table::Table;
@@ -95,11 +96,10 @@ impl PartitionPlace {
         if self.table.routing_catalog().is_some() {
             return None;
         }
-        let rows = self.table.shared_copy();
-        let waiter = rows.expect(self.awaited.clone());
+        let rows = self.table.here()?;
+        let waiter = rows.copy().expect(self.awaited.clone());
         // A move may have dismissed the waiters just before this one joined.
-        let is_current =
-            Arc::ptr_eq(rows, self.table.shared_copy()) && self.table.routing_catalog().is_none();
+        let is_current = !rows.has_gone_on() && self.table.routing_catalog().is_none();
         is_current.then_some(Place::Here(waiter))
     }
 
@@ -170,7 +170,9 @@ impl TableVersion {
         };
         catalog.directory().first_replica_here(&to)
     }
+}
 
+impl LocalTable {
     /// Whether a new client could overtake one that is blocked in this replica's queue.
     #[must_use]
     pub fn must_queue(&self, awaited: &Awaited) -> bool {
@@ -186,7 +188,7 @@ impl TableVersion {
     /// Opens a session that holds a place in this replica's queue.
     pub(crate) async fn join_queue(&self, awaited: &Awaited) -> Result<Reply, TableError> {
         self.read_barrier().await?;
-        self.open_session(self.shared_copy().expect(awaited.clone()), IDLE_LIMIT).map(Reply::opened)
+        self.open_session(self.copy().expect(awaited.clone()), IDLE_LIMIT).map(Reply::opened)
     }
 
     /// Waits for a client's turn, and replies whether it has come.

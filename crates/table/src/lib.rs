@@ -11,15 +11,16 @@ mod directory;
 mod error;
 mod feed;
 mod fetch;
-mod hash_scan;
+
 mod info_cache;
 pub mod join;
 mod key_queue;
+mod local;
 mod object;
 mod operations;
 mod prepared;
 pub mod query;
-mod reading;
+
 mod record_scan;
 mod rekeying;
 pub mod router;
@@ -34,7 +35,6 @@ mod table_version;
 mod transaction;
 mod traversal;
 mod type_faults;
-mod view;
 
 pub use admin::{
     Admin, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, GroupAllocator, GroupPlace,
@@ -52,12 +52,13 @@ pub use directory::{
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};
 pub use fetch::{Fetched, Load};
-pub use hash_scan::{HashScanPage, State};
 pub use info_cache::InfoWatch;
 pub use key_queue::QueuePlace;
+pub use local::hash_scan::{HashScanPage, State};
+pub use local::reading::KeyRange;
+pub use local::{LocalTable, PendingOp, Submitted};
 pub use object::Object;
 pub use prepared::Prepared;
-pub use reading::KeyRange;
 pub use record_scan::RecordScan;
 pub use rekeying::Rekeying;
 pub use router::remote::RemoteError;
@@ -66,6 +67,6 @@ pub use router::{ClusterView, Placing, Redundancy};
 pub use schema::{Column, Reshape};
 pub use search::Search;
 pub use table::Table;
-pub use table_version::{PendingOp, Submitted, TableInfo, TableVersion};
+pub use table_version::{TableInfo, TableVersion};
 pub use transaction::{Contender, Transaction, TransactionOptions, cross_group};
 pub use type_faults::TypeFaults;

@@ -1,26 +1,23 @@
 //! Non-transactional table operations, named as in Mnesia and ETS.
 //!
 //! Each write is a single-operation commit (`writes.rs`), and each multi-row read uses a snapshot. The `dirty_*` variants
-//! in `dirty.rs` run synchronously on this node's replica and read without a snapshot. On a local table their
+//! in `local/dirty.rs` run synchronously on this node's replica and read without a snapshot. On a local table their
 //! writes are the same commits.
 
-mod dirty;
 mod expiry;
-mod writes;
+pub(crate) mod writes;
 
-use mnemon_store::event::TableId;
-use mnemon_store::{IndexId, Kind, Snapshot};
+use mnemon_store::Kind;
 use mnemon_term::{RecordRef, Term};
 
 use crate::error::TableError;
-use crate::feed::{DEFAULT_QUEUE, Detail, Subscription};
+use crate::local::reading::{self, KeyRange, Step};
+use crate::local::view::SnapshotView;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
-use crate::reading::{self, KeyRange, Step};
 use crate::router::remote::{Read, Request};
 use crate::selection;
 use crate::table_version::{TableInfo, TableVersion};
-use crate::view::SnapshotView;
 
 /// The time limit of a multi-row read, in milliseconds.
 pub(crate) const READ_DEADLINE_MS: u64 = 60_000;
@@ -32,20 +29,23 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn count_rows(&self) -> Result<u64, TableError> {
-        if self.is_remote() || self.has_left_before_read(None).await? {
+        let Some(rows) = self.settled_rows(None).await? else {
             return self.ask(Request::Size).await?.size();
-        }
-        self.check_exists()?;
-        Ok(self.size() as u64)
+        };
+        rows.check_exists()?;
+        Ok(rows.size() as u64)
     }
 
-    /// Like [`info`](Self::info), for the whole table on whichever nodes store it. Sends one request per
+    /// Like [`LocalTable::info`], for the whole table on whichever nodes store it. Sends one request per
     /// partition.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn info_anywhere(&self) -> Result<TableInfo, TableError> {
-        if self.is_remote() { self.ask(Request::Info).await?.info() } else { Ok(self.info()) }
+        match self.here() {
+            Some(rows) => Ok(rows.info()),
+            None => self.ask(Request::Info).await?.info(),
+        }
     }
 
     /// The record under a key; in a bag, its first.
@@ -53,10 +53,10 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn read(&self, key: &Term) -> Result<Option<Object>, TableError> {
-        if self.is_remote() || self.has_left_before_read(Some(key)).await? {
+        let Some(rows) = self.settled_rows(Some(key)).await? else {
             return Ok(self.lookup(key).await?.into_iter().next());
-        }
-        self.dirty_read(key)
+        };
+        rows.dirty_read(key)
     }
 
     /// All records under a key.
@@ -67,15 +67,15 @@ impl TableVersion {
         if let Some(found) = self.lookup_here(key).await {
             return found;
         }
-        if self.is_remote() || self.has_left_before_read(Some(key)).await? {
+        let Some(rows) = self.settled_rows(Some(key)).await? else {
             return self.ask(Request::Read(Read::Lookup(key.clone()))).await?.objects();
-        }
-        self.dirty_lookup(key)
+        };
+        rows.dirty_lookup(key)
     }
 
     /// Returns the current first, last, next or previous key.
     async fn step_latest(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
-        if self.is_remote() || self.has_left_before_read(None).await? {
+        let Some(rows) = self.settled_rows(None).await? else {
             if let Some(key) = key
                 && let Some(next) = self.next_in_partition(key).await
             {
@@ -85,8 +85,8 @@ impl TableVersion {
                 .ask(Request::Read(Read::Step(step, key.cloned().into_iter().collect())))
                 .await?
                 .key();
-        }
-        self.step(step, key)
+        };
+        rows.step(step, key)
     }
 
     /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
@@ -121,25 +121,16 @@ impl TableVersion {
         self.step_latest(Step::Prev, Some(key)).await
     }
 
-    /// Opens a snapshot for multi-row reads, valid for one minute.
-    ///
-    /// # Errors
-    /// `NoTable`, `Loading`, `Damaged`.
-    pub fn snapshot(&self) -> Result<Snapshot, TableError> {
-        self.check_exists()?;
-        Ok(self.store().snapshot(READ_DEADLINE_MS))
-    }
-
     /// The records of a range of keys. `ordered_set` only. O(log n + records).
     ///
     /// # Errors
     /// `Unsupported` for other kinds, `SnapshotExpired`.
     pub async fn range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        let Some(rows) = self.caught_up_rows().await? else {
             return self.search_anywhere(Read::Range(range.clone())).await?.objects();
-        }
-        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::range(&mut SnapshotView::new(self.store(), &snapshot), self, range)
+        };
+        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
+        reading::range(&mut SnapshotView::new(rows.store(), &snapshot), rows, range)
     }
 
     /// The records whose indexed attribute equals a value. O(log n + records).
@@ -147,15 +138,15 @@ impl TableVersion {
     /// # Errors
     /// `NoIndex`, `SnapshotExpired`.
     pub async fn index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        let Some(rows) = self.caught_up_rows().await? else {
             let request = Read::Index { attribute: attribute.to_owned(), value: value.clone() };
             return self.search_anywhere(request).await?.objects();
-        }
+        };
         // Indexes are built after loading, so report a loading table before looking for the index.
-        self.check_exists()?;
-        let attribute = self.index_on(attribute)?;
-        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, &attribute, value)
+        rows.check_exists()?;
+        let attribute = rows.index_on(attribute)?;
+        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
+        reading::index_read(&mut SnapshotView::new(rows.store(), &snapshot), rows, &attribute, value)
     }
 
     /// The records that match a pattern.
@@ -163,11 +154,11 @@ impl TableVersion {
     /// # Errors
     /// `SnapshotExpired`.
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        let Some(rows) = self.caught_up_rows().await? else {
             return self.search_anywhere(Read::Match(pattern.clone())).await?.objects();
-        }
-        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::match_object(&mut SnapshotView::new(self.store(), &snapshot), self, pattern)
+        };
+        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
+        reading::match_object(&mut SnapshotView::new(rows.store(), &snapshot), rows, pattern)
     }
 
     /// The records that match a query, using the key or an index where possible.
@@ -175,11 +166,11 @@ impl TableVersion {
     /// # Errors
     /// `SnapshotExpired`.
     pub async fn select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        let Some(rows) = self.caught_up_rows().await? else {
             return Box::pin(selection::select_elsewhere(self, query)).await;
-        }
-        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        selection::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)
+        };
+        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
+        selection::select(&mut SnapshotView::new(rows.store(), &snapshot), rows, query)
     }
 
     /// Folds all records of a snapshot. O(n).
@@ -209,89 +200,11 @@ impl TableVersion {
                 _ => self.fold_partitions(of, start, step).await,
             };
         }
-        if self.is_remote() || self.has_left().await? {
+        let Some(rows) = self.caught_up_rows().await? else {
             let all = self.select(&Query::all()).await?;
             return Ok(all.iter().fold(start, step));
-        }
-        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::fold(&mut SnapshotView::new(self.store(), &snapshot), self, start, step)
-    }
-
-    /// Returns the index on exactly this attribute.
-    ///
-    /// # Errors
-    /// `BadQuery` when there is no such attribute, `NoIndex`.
-    pub(crate) fn index_on(&self, attribute: &str) -> Result<IndexId, TableError> {
-        let schema = self.schema();
-        let index = schema.index_named(attribute);
-        if index.is_some_and(IndexId::is_composite) {
-            let cause =
-                format!("{attribute:?} is a composite index; use a query with conditions on its attributes");
-            return Err(TableError::BadQuery(cause));
-        }
-        let place = schema.checked_place_of(attribute)?;
-        // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
-        match index.filter(|index| self.copy().indexed().contains(index)) {
-            Some(index) => Ok(index.clone()),
-            // The router retries the read until the partition has built the index.
-            None if self.expects_index(place) => Err(TableError::Transforming(self.name())),
-            None => Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() }),
-        }
-    }
-
-    /// Subscribes to changes of the rows on this node. Returns `None` if the rows have just moved.
-    pub(crate) fn subscribe_here(
-        &self,
-        detail: Detail,
-        queue: Option<usize>,
-    ) -> Result<Option<Subscription>, TableError> {
-        self.check_exists()?;
-        let moved = self.subscribing.lock();
-        if *moved {
-            return Ok(None);
-        }
-        self.store().set_subscribed(self.copy(), true);
-        let id: TableId = self.id();
-        let queue = queue.unwrap_or(DEFAULT_QUEUE);
-        let subscription = self.feed.subscribe(id, detail, queue, || self.store().clock());
-        // If the replica has just been removed, its feed may already be closed, and nothing would end this
-        // subscription.
-        if self.has_gone_on() {
-            return Ok(None);
-        }
-        self.check_exists()?;
-        Ok(Some(subscription.gated(self.replica().clone(), self.synced.clone())))
-    }
-
-    /// Transfers the subscriptions to the version that replaces this one. They receive `Lagged` unless it is
-    /// certain that they miss no change.
-    pub(crate) fn hand_over_subscribers(&self, next: &Self) {
-        let mut moved = self.subscribing.lock();
-        *moved = true;
-        if self.copy().is_subscribed() {
-            self.store().set_subscribed(next.copy(), true);
-            // A node applies the logs of different groups independently. At the switch, the old replica may
-            // therefore lack its last commits, and the new one may already have applied later ones.
-            // Within a group, a table is replaced by a transformation or a restore, which send no events.
-            let is_ordered = !self.id().is_shared()
-                && (std::ptr::eq(self.store(), next.store()) || next.schema().belongs_to_main_group());
-            // A move drops expired rows without sending events for them, which different row counts reveal.
-            self.feed.hand_over(self.id(), next.id(), is_ordered && self.size() == next.size());
-        }
-    }
-
-    /// Stops publishing changes once no subscriber is left.
-    pub fn prune_subscribers(&self) {
-        let _one_at_a_time = self.subscribing.lock();
-        if !self.feed.prune(self.id()) && self.copy().is_subscribed() {
-            self.store().set_subscribed(self.copy(), false);
-        }
-    }
-
-    /// Whether this is a partition whose table has an index on the attribute at this position.
-    pub(crate) fn expects_index(&self, place: u16) -> bool {
-        let goal =
-            self.router.catalog().and_then(|catalog| catalog.directory().goal_of_partition(&self.schema()));
-        goal.is_some_and(|goal| goal.indexes().contains(&place))
+        };
+        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
+        reading::fold(&mut SnapshotView::new(rows.store(), &snapshot), rows, start, step)
     }
 }

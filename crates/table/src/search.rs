@@ -13,14 +13,14 @@ use mnemon_term::Term;
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::local::LocalTable;
+use crate::local::reading::{self, KeyRange};
+use crate::local::view::{SnapshotView, Span, View, Walk};
 use crate::object::Object;
 use crate::query::{Plan, Query};
-use crate::reading::{self, KeyRange};
 use crate::router::remote::Read;
 use crate::selection;
 use crate::table::Table;
-use crate::table_version::TableVersion;
-use crate::view::{SnapshotView, Span, View, Walk};
 
 /// A multi-record read, represented as data.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ impl Search {
     /// Runs the search on a snapshot of the current state.
     ///
     /// # Errors
-    /// Same as [`TableVersion::range`], [`TableVersion::index_read`] and [`TableVersion::select`].
+    /// Same as `range`, `index_read` and `select` of [`TableVersion`](crate::TableVersion).
     pub async fn run(&self, table: &Table) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Range(range) => table.range(range).await,
@@ -127,7 +127,7 @@ impl<'a> MidCommit<'a> {
     pub(crate) fn new(
         store: &'a Store,
         before: &'a Before,
-        table: &TableVersion,
+        table: &LocalTable,
         ahead: usize,
     ) -> Result<Self, TableError> {
         let done = before.changes.iter().take_while(|(place, _)| *place < ahead).map(|(_, change)| change);
@@ -142,11 +142,11 @@ impl<'a> MidCommit<'a> {
     }
 
     /// A snapshot of a table with the writes in an overlay.
-    pub(crate) fn over(table: &'a TableVersion, snapshot: &'a Snapshot, overlay: Overlay) -> Self {
+    pub(crate) fn over(table: &'a LocalTable, snapshot: &'a Snapshot, overlay: Overlay) -> Self {
         Self { before: SnapshotView::new(table.store(), snapshot), overlay, origin: table.id() }
     }
 
-    fn replay(&mut self, table: &TableVersion, change: &Change) -> Result<(), TableError> {
+    fn replay(&mut self, table: &LocalTable, change: &Change) -> Result<(), TableError> {
         match change {
             Change::Swapped { table, with } => self.overlay.swap(*table, *with),
             _ if self.overlay.origin(change.table()) != self.origin => {}
@@ -192,7 +192,7 @@ fn field_op<'a>(key: &'a [u8], (field, value): &'a FieldChange) -> Op<'a> {
 }
 
 impl View for MidCommit<'_> {
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
         match self.overlay.row(self.origin, key) {
             Some(row) => Ok(row.cloned()),
             None => self.before.row(table, key),
@@ -201,7 +201,7 @@ impl View for MidCommit<'_> {
 
     fn walk(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
@@ -238,7 +238,7 @@ fn is_ahead(one: &[u8], other: &[u8], reverse: bool) -> bool {
 
 /// Returns the rows inside a span with their positions, sorted in the span's direction.
 pub(crate) fn positioned<'r>(
-    table: &TableVersion,
+    table: &LocalTable,
     span: &Span,
     rows: impl Iterator<Item = &'r Row>,
 ) -> Vec<(Vec<u8>, Row)> {
@@ -257,7 +257,7 @@ pub(crate) fn positioned<'r>(
     placed
 }
 
-impl TableVersion {
+impl LocalTable {
     /// The access plan that the query would use now.
     #[must_use]
     pub fn plan(&self, query: &Query) -> Plan {
@@ -349,6 +349,6 @@ mod tests {
         let stale = Check::Key { table: table.id(), key: key.into(), version: 0 };
         let refused = catalog.submit_around(vec![stale], vec![delete(&table, 1)]).ready().unwrap();
         assert!(matches!(refused, Err(TableError::Conflict)));
-        assert_eq!((table.size(), catalog.store().open_snapshots()), (1, 0));
+        assert_eq!((table.local().unwrap().size(), catalog.store().open_snapshots()), (1, 0));
     }
 }

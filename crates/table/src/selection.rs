@@ -11,24 +11,25 @@ use mnemon_term::{RecordRef, Term};
 
 use crate::RecordScan;
 use crate::error::TableError;
+use crate::local::LocalTable;
+use crate::local::reading::{collect, find, spans_in};
+use crate::local::view::View;
 use crate::object::Object;
 use crate::query::{Position, Query, Sort};
-use crate::reading::{collect, find, spans_in};
 use crate::router::remote::{Read, Reply};
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
-use crate::view::View;
 
 pub(crate) fn select(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     query: &Query,
 ) -> Result<Vec<Object>, TableError> {
     loop {
         let selection = Selection::new(table, query)?;
         // A query must not become too large because its index needs a rebuild.
         view.set_unlimited(selection.query.meets_stale_order(&selection.schema));
-        let found = selection.read(view);
+        let found = selection.read(view, table);
         view.set_unlimited(false);
         // Retry if a transformation started or ended during the read, because attributes may have changed position.
         if table.shape() == selection.shape {
@@ -150,19 +151,19 @@ impl<'s> Selection<'s> {
         }
     }
 
-    fn read(&self, view: &mut impl View) -> Result<Vec<Object>, TableError> {
+    fn read(&self, view: &mut impl View, rows: &LocalTable) -> Result<Vec<Object>, TableError> {
         // During a transformation, an index may refer to a position in either schema.
-        let indexed = if self.is_transforming() { Vec::new() } else { self.table.copy().indexed() };
+        let indexed = if self.is_transforming() { Vec::new() } else { rows.copy().indexed() };
         let (query, matches) = (&self.query, self.matcher());
         let planner = query.planner(&self.schema).with_indexes(&indexed);
         let route = planner.route(query.condition());
         let Some(sort) = query.sort() else {
-            return find(view, self.table, route, (query.max_records(), query.is_reverse()), matches);
+            return find(view, rows, route, (query.max_records(), query.is_reverse()), matches);
         };
         let mut first = FirstRecords::new(self, sort);
         if let Some((source, spans)) = planner.sorted_route(query.condition(), sort, &route) {
             let read = spans_in(&source, spans, sort.ends_descending()).into_iter().try_for_each(|span| {
-                let found = collect(view, self.table, &[span], query.max_records(), &matches);
+                let found = collect(view, rows, &[span], query.max_records(), &matches);
                 found.map(|found| found.into_iter().for_each(|object| first.offer(object)))
             });
             // The index was dropped or is newer than the snapshot.
@@ -170,7 +171,7 @@ impl<'s> Selection<'s> {
                 return read.map(|()| first.into_sorted());
             }
         }
-        find(view, self.table, route, (None, false), |record, version| {
+        find(view, rows, route, (None, false), |record, version| {
             if matches(record, version) {
                 first.offer_with(record, version, || Some(Object::own(record.to_record().ok()?, version)));
             }

@@ -12,10 +12,11 @@ use tokio::sync::oneshot;
 
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Feed, Subscription};
+use crate::local::LocalRef;
 use crate::router::Router;
 use crate::router::remote_events::{Follower, SubscriptionStart};
 use crate::schema::Schema;
-use crate::table_version::TableVersion;
+use crate::table_version::{Backing, TableVersion};
 use crate::transaction::RetryQueues;
 
 /// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage,
@@ -69,7 +70,7 @@ impl Table {
         replica: Arc<dyn Replica>,
         shared: Shared,
     ) -> Arc<Self> {
-        Self::with_version(|table| TableVersion::new(schema, copy, replica, shared, table))
+        Self::with_version(|table| TableVersion::new(schema, Backing::here(copy, replica), shared, table))
     }
 
     /// Creates a handle around the version that `current` builds.
@@ -85,7 +86,7 @@ impl Table {
         copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
     ) -> Arc<Self> {
-        Self::with_version(|table| TableVersion::after(before, schema, copy, replica, table))
+        Self::with_version(|table| TableVersion::after(before, schema, Backing::here(copy, replica), table))
     }
 
     /// Whether this handle was created for table `id`.
@@ -101,19 +102,18 @@ impl Table {
 
     /// Redirects all handles of this table to `next`.
     pub(crate) fn redirect_to(&self, next: Arc<Self>) {
-        let (store, copy) = (next.current.store(), next.current.shared_copy().clone());
-        if copy.id().is_shared() {
+        if next.current.id().is_shared() {
             // Do not write-lock a replicated table here. Only an entry in its group's log may lock or unlock
             // it; otherwise this node would accept or refuse different commits than the other nodes.
             self.redirect_without_locking(next.clone());
-            return store.begin_schema_epoch(&copy);
+            return next.current.begin_schema_epoch();
         }
-        let version = copy.schema_version();
+        let version = next.current.schema_version();
         // Block ordinary writes until the old version is unreachable, so that operations prepared for the old
         // schema cannot land in the new table.
-        store.set_schema_version(&copy, version, true);
+        next.current.force_version(version, true);
         self.redirect_without_locking(next.clone());
-        store.set_schema_version(&copy, version, false);
+        next.current.force_version(version, false);
     }
 
     /// Like `redirect_to`, but for a table whose replica is added to or removed from this node. The old version
@@ -145,8 +145,13 @@ impl Table {
     /// The version whose rows a snapshot sees.
     ///
     /// # Errors
-    /// `SnapshotExpired` if that version has been freed.
-    pub(crate) fn as_of(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
+    /// `SnapshotExpired` if that version has been freed; the errors of [`TableVersion::local`].
+    pub(crate) fn as_of(&self, snapshot: &Snapshot) -> Result<LocalRef<'_>, TableError> {
+        LocalRef::new(self.version_at(snapshot)?)
+    }
+
+    /// Like `as_of`, but the version may be remote.
+    pub(crate) fn version_at(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
         let mut seen = self.current.is_visible_in(snapshot).then_some(self);
         let mut table = self;
         while let Some(next) = table.next.get() {
@@ -232,11 +237,10 @@ impl Table {
     ) -> Result<Subscription, TableError> {
         let follower = Follower { table: self.owner(), detail, queue: queue.unwrap_or(DEFAULT_QUEUE) };
         loop {
-            let version: &TableVersion = self;
-            if version.is_remote() {
+            let Some(rows) = self.here() else {
                 return follower.spawn(started).map(Subscription::from_queue);
-            }
-            if let Some(subscription) = version.subscribe_here(detail, queue)? {
+            };
+            if let Some(subscription) = rows.subscribe(detail, queue)? {
                 return Ok(subscription.with_follower(follower));
             }
         }

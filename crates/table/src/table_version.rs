@@ -1,9 +1,4 @@
-//! One version of a table: its rows at a single location, with their schema and access checks.
-
-mod commits;
-mod pending;
-mod removal;
-mod rows;
+//! One version of a table: its schema and access checks, and the location of its rows.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::{ArcSwap, Guard};
 use mnemon_derive::ThreadSafe;
 use mnemon_store::{
-    CommitResult, Durability, Expiry, Kind, Replica, SchemaChange, Snapshot, Store, StoreError, TableId,
+    CommitResult, Durability, Expiry, Replica, SchemaChange, Snapshot, Store, StoreError, TableId,
     TableReplica,
 };
 use mnemon_term::key::KeyBytes;
@@ -23,6 +18,7 @@ use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
 use crate::info_cache::InfoCache;
+use crate::local::StoredTable;
 use crate::router::Router;
 use crate::router::remote::Remote;
 use crate::schema::{AccessMode, Schema};
@@ -30,22 +26,21 @@ use crate::schema_history::SchemaHistory;
 use crate::table::{Shared, Table, TableVersionRef};
 use crate::transaction::RetryQueues;
 use crate::transaction::cross_group::UniquePartition;
-use removal::Removals;
-
-pub use pending::{PendingOp, Submitted};
 
 /// The value of the `ttl_ms` field for a table whose rows do not expire.
 const NO_TTL: u64 = u64::MAX;
 
-/// A table's schema and rows at one storage location. A [`Table`] handle dereferences to its newest
-/// `TableVersion`. Moving the rows, for example to disk-only storage or to other nodes, creates a new
-/// version.
+/// A table's schema at one storage location. A [`Table`] handle dereferences to its newest `TableVersion`. Moving the
+/// rows, for example to disk-only storage or to other nodes, creates a new version.
+///
+/// Its operations run wherever the rows are. [`local`](Self::local) gives access to this node's replica.
 ///
 /// A caller that still holds the old version after a move reads the rows as they were just before the move,
 /// and its writes fail with `Transforming`.
 #[derive(ThreadSafe)]
 pub struct TableVersion {
-    copy: Arc<TableReplica>,
+    pub(crate) stored: StoredTable,
+    /// The group of `stored`.
     replica: Arc<dyn Replica>,
     /// The same as `replica`, if this is a partition with a unique index.
     pub(crate) unique: Option<Arc<UniquePartition>>,
@@ -63,9 +58,7 @@ pub struct TableVersion {
     /// Whether this is a database or a partition of one. Cached, because every command checks it.
     is_database: bool,
     dropped: AtomicBool,
-    expired: AtomicU64,
-    evicted: AtomicU64,
-    removals: Removals,
+
     pub(crate) feed: Arc<Feed>,
     /// The running `fetch` loads. Shared by all versions of the table.
     pub(crate) loads: Arc<Loads>,
@@ -87,13 +80,26 @@ pub struct TableVersion {
     pub(crate) router: Arc<Router>,
 }
 
+/// Where a new version has its rows.
+pub(crate) struct Backing {
+    pub(crate) stored: StoredTable,
+    pub(crate) replica: Arc<dyn Replica>,
+    pub(crate) remote: Option<Remote>,
+}
+
+impl Backing {
+    pub(crate) fn here(copy: Arc<TableReplica>, replica: Arc<dyn Replica>) -> Self {
+        Self { stored: StoredTable::new(copy), replica, remote: None }
+    }
+}
+
 /// The previous location of a table's rows.
 struct Origin {
     since: OnceLock<u64>,
     before: Weak<Table>,
 }
 
-/// Table statistics, returned by [`TableVersion::info`].
+/// Table statistics, returned by [`LocalTable::info`](crate::LocalTable::info).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableInfo {
     /// Number of rows, including expired rows that have not been deleted yet.
@@ -115,17 +121,17 @@ pub struct TableInfo {
 impl TableVersion {
     pub(crate) fn new(
         schema: Schema,
-        copy: Arc<TableReplica>,
-        replica: Arc<dyn Replica>,
+        backing: Backing,
         (feed, retry_queues, router): Shared,
         table: Weak<Table>,
     ) -> Self {
-        let unique = UniquePartition::new(&schema, copy.id(), &replica, &router);
+        let Backing { stored, replica, remote } = backing;
+        let unique = UniquePartition::new(&schema, stored.id(), &replica, &router);
         let current = Self {
-            lasting_id: copy.id(),
+            lasting_id: stored.id(),
             // The handle of a remote database has the ID of its placeholder, so the name decides.
             is_database: database_number(schema.name()).is_some() || schema.is_database_partition(),
-            copy,
+            stored,
             replica: unique.clone().map_or(replica, |unique| unique),
             unique,
             table,
@@ -135,9 +141,7 @@ impl TableVersion {
             ttl_ms: AtomicU64::default(),
             has_collated_key: AtomicBool::default(),
             dropped: AtomicBool::new(false),
-            expired: AtomicU64::new(0),
-            evicted: AtomicU64::new(0),
-            removals: Removals::default(),
+
             feed,
             loads: Arc::default(),
             info_cache: Arc::default(),
@@ -145,28 +149,22 @@ impl TableVersion {
             synced: Arc::default(),
             subscribing: Mutex::new(false),
             origin: None,
-            remote: None,
+            remote,
             router,
         };
         current.set_schema(schema);
         current
     }
 
-    /// Creates the version that succeeds `before`, with its rows to be loaded into `copy`.
-    pub(crate) fn after(
-        before: &Arc<Table>,
-        schema: Schema,
-        copy: Arc<TableReplica>,
-        replica: Arc<dyn Replica>,
-        table: Weak<Table>,
-    ) -> Self {
+    /// Creates the version that succeeds `before`, whose rows move to `backing`.
+    pub(crate) fn after(before: &Arc<Table>, schema: Schema, backing: Backing, table: Weak<Table>) -> Self {
         let shared = (before.feed.clone(), before.retry_queues.clone(), before.router.clone());
-        let schema_history = if std::ptr::eq(before.store(), replica.store()) && !before.is_remote() {
+        let schema_history = if std::ptr::eq(before.store(), backing.replica.store()) && !before.is_remote() {
             before.schema_history.clone()
         } else {
             before.schema_history.elsewhere(schema.clone())
         };
-        let current = Self::new(schema, copy, replica, shared, table);
+        let current = Self::new(schema, backing, shared, table);
         let origin = Origin { since: OnceLock::new(), before: Arc::downgrade(before) };
         Self {
             loads: before.loads.clone(),
@@ -187,8 +185,7 @@ impl TableVersion {
         }
         self.synced.store(self.is_synced(), Ordering::SeqCst);
         self.end_layout_change();
-        self.expired.store(before.expired.load(Ordering::Relaxed), Ordering::Relaxed);
-        self.evicted.store(before.evicted.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.take_counts_from(before);
     }
 
     /// The clock of the last commit before the rows moved here, or 0 if they never moved.
@@ -211,12 +208,6 @@ impl TableVersion {
     #[must_use]
     pub fn lasting_id(&self) -> TableId {
         self.lasting_id
-    }
-
-    /// The table's ID on this node.
-    #[must_use]
-    pub fn id(&self) -> TableId {
-        self.copy.id()
     }
 
     /// Whether this is one of `db0`…`db15`, or a partition of one: their keys are raw bytes.
@@ -242,63 +233,26 @@ impl TableVersion {
         let is_read_only = schema.access() == AccessMode::ReadOnly;
         if !self.read_only.swap(is_read_only, Ordering::SeqCst) && is_read_only {
             // Invalidate writes that passed the access check earlier.
-            self.store().begin_schema_epoch(&self.copy);
+            self.begin_schema_epoch();
         }
         self.ttl_ms.store(schema.ttl_ms().unwrap_or(NO_TTL), Ordering::SeqCst);
-        self.store().set_bounds(&self.copy, schema.max_entries(), schema.max_bytes());
+        if let Some(rows) = self.here() {
+            self.store().set_bounds(rows.copy(), schema.max_entries(), schema.max_bytes());
+        }
         let is_synced = schema.storage().is_on_disc() && schema.durability() == Durability::Commit;
         self.synced.store(is_synced, Ordering::SeqCst);
         self.has_collated_key.store(!schema.collation(0).is_plain(), Ordering::SeqCst);
         self.schema.store(Arc::new(schema));
     }
 
-    /// Whether commits must be durable before they are reported. See [`Store::unsynced`].
-    #[must_use]
-    pub fn is_synced(&self) -> bool {
-        self.copy.disc() == Some(Durability::Commit)
-    }
-
-    /// Whether the table's commits are written to the log.
-    #[must_use]
-    pub fn is_logged(&self) -> bool {
-        self.copy.disc().is_some()
-    }
-
-    /// The table kind: `set`, `ordered_set` or `bag`.
-    #[must_use]
-    #[inline]
-    pub fn kind(&self) -> Kind {
-        self.copy.spec().kind
-    }
-
-    /// This node's copy of the rows.
-    #[must_use]
-    pub fn copy(&self) -> &TableReplica {
-        &self.copy
-    }
-
-    pub(crate) fn shared_copy(&self) -> &Arc<TableReplica> {
-        &self.copy
-    }
-
-    /// The store that holds the copy.
+    /// The store of the rows or, for a remote table, of its placeholder. It provides the table's time.
     pub(crate) fn store(&self) -> &Store {
         self.replica.store()
     }
 
+    #[inline]
     pub(crate) fn replica(&self) -> &Arc<dyn Replica> {
         &self.replica
-    }
-
-    /// Returns the replica that holds the rows, so that a schema change can be submitted to it.
-    ///
-    /// # Errors
-    /// `NoCopy` if the rows are on other nodes. The table's [`replica`](Self::replica) and ID then refer to
-    /// its placeholder, an empty table in the main group.
-    pub(crate) fn local_replica(&self) -> Result<&Arc<dyn Replica>, TableError> {
-        self.remote
-            .as_ref()
-            .map_or(Ok(&self.replica), |remote| Err(remote.no_copy(&self.router, self.name())))
     }
 
     /// Whether a submitted operation completes before the call returns. True unless replicas must agree
@@ -318,44 +272,54 @@ impl TableVersion {
         self.table.upgrade().expect("a version is only reachable through its table handle")
     }
 
-    /// Returns sizes and counts. O(shards) after a write, otherwise O(1). During a commit of thousands of
-    /// operations, the values may predate it.
-    #[must_use]
-    pub fn info(&self) -> TableInfo {
-        let (size, expiring) = self.copy.recent_rows();
-        TableInfo {
-            size,
-            memory_bytes: self.copy.recent_memory(),
-            disc_bytes: self.copy.is_disc_only().then(|| self.copy.disc_bytes()),
-            expiring,
-            subscribers: self.feed.count(self.id()),
-            expired: self.expired.load(Ordering::Relaxed),
-            evicted: self.evicted.load(Ordering::Relaxed),
-        }
-    }
-
-    /// The numbers of rows expired and evicted since startup.
-    pub(crate) fn removed_rows(&self) -> (u64, u64) {
-        (self.expired.load(Ordering::Relaxed), self.evicted.load(Ordering::Relaxed))
-    }
-
-    /// Rows in the table. O(shards) after a write, else O(1).
-    #[must_use]
-    pub fn size(&self) -> usize {
-        self.copy.len()
-    }
-
     pub(crate) fn mark_dropped(&self) {
         self.dropped.store(true, Ordering::SeqCst);
         // A write that passed its checks earlier must not succeed on the dropped table.
-        self.store().begin_schema_epoch(&self.copy);
+        self.begin_schema_epoch();
         self.end_sessions();
     }
 
     /// Sends the clients that use or wait for these rows to the table's new location, if it has one.
     pub(crate) fn end_sessions(&self) {
-        self.router.sessions.close_all_on(&self.copy);
-        self.copy.dismiss_waiters();
+        if let Some(rows) = self.here() {
+            self.router.sessions.close_all_on(rows.copy());
+            rows.copy().dismiss_waiters();
+        }
+    }
+
+    /// The schema epoch to pass to [`submit_prepared`](crate::LocalTable::submit_prepared), which rejects operations
+    /// prepared for an outdated schema. Read it before reading the schema or the access mode. `db0`…`db15`
+    /// have a fixed schema, so operations prepared for them never become outdated.
+    #[must_use]
+    #[inline]
+    pub fn schema_epoch(&self) -> u64 {
+        if self.is_database() { u64::MAX } else { self.store().schema_epoch() }
+    }
+
+    /// Converts a store error to a `TableError` that names this table.
+    pub(crate) fn explain(&self, error: StoreError) -> TableError {
+        match error {
+            StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => self.dropped_error(),
+            // The handle of a dropped table keeps its replica, which may never run or have a quorum again.
+            StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => self.dropped_error(),
+            // The table became read-only after the operation passed its checks.
+            StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
+            // The rows are being rewritten, have just moved, or are about to move.
+            StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
+            StoreError::Loading(_) | StoreError::Damaged { .. } => self.unavailable_error(),
+            StoreError::Duplicate { index, .. } => self.schema().duplicate_error(&index),
+            StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
+            StoreError::Eventual(_) => TableError::eventual(&self.name()),
+            StoreError::Unmergeable(_) => {
+                let cause = "an eventually consistent database cannot merge concurrent writes to lists, sorted sets, \
+         streams or expiring hash fields; keep them in a database with consistency strong";
+                TableError::Unsupported { table: self.name(), cause }
+            }
+            StoreError::KeyTooLong { bytes, limit, .. } => {
+                TableError::key_too_long(&self.name(), bytes, limit)
+            }
+            other => TableError::from(other),
+        }
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
@@ -380,10 +344,7 @@ impl TableVersion {
         if self.dropped.load(Ordering::Relaxed) {
             return Err(self.dropped_error());
         }
-        if let Some(remote) = &self.remote {
-            return Err(remote.no_copy(&self.router, self.name()));
-        }
-        self.check_open()
+        self.local()?.check_open()
     }
 
     /// Like `check_exists`, but accepts a damaged table, for callers that discard the rows.
@@ -465,21 +426,9 @@ impl TableVersion {
         self.replica().change_schema(&SchemaChange::Version { table: self.id(), version, sealed })
     }
 
-    /// Returns the next schema version, which is greater than any version a transaction may have recorded.
-    pub(crate) fn next_schema_version(&self) -> u64 {
-        self.copy().schema_version().max(self.schema().version()) + 1
-    }
-
     /// Whether this is one of `db0`…`db15` itself, as opposed to a partition or a user table.
     pub(crate) fn is_numbered(&self) -> bool {
         is_numbered(self.id())
-    }
-
-    /// Whether ordinary writes are rejected because the records are being rewritten or an in-place load is
-    /// incomplete.
-    #[must_use]
-    pub fn is_write_locked(&self) -> bool {
-        self.copy().is_write_locked()
     }
 
     /// Checks that `source` is still the table's schema.

@@ -27,12 +27,13 @@ use mnemon_store::Store;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::TableError;
+use crate::local::{LocalRef, LocalTable};
 use crate::table::{Table, TableVersionRef};
 use crate::table_version::TableVersion;
+use retry::Touched;
 
 pub(crate) use attempt::{Attempt, Phase};
 pub use contender::Contender;
-use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
 pub use run::TransactionOptions;
 pub(crate) use serve::TransactionStep;
@@ -112,10 +113,7 @@ impl Transaction {
 
     /// Locks the attempt, and returns it together with the table version that it reads. Fails if the attempt
     /// has ended or the table is in another replication group.
-    fn enter<'t>(
-        &self,
-        table: &'t Table,
-    ) -> Result<(MutexGuard<'_, Attempt>, TableVersionRef<'t>), TableError> {
+    fn enter<'t>(&self, table: &'t Table) -> Result<(MutexGuard<'_, Attempt>, LocalRef<'t>), TableError> {
         if self.0.store.load(Ordering::Relaxed) != address(table.store()) {
             return Err(self.cross_group_error(table));
         }
@@ -125,17 +123,13 @@ impl Transaction {
             return Err(attempt.refuse_other_place(table));
         }
         let current = match &attempt.snapshot {
-            Some(snapshot) => table.as_of(snapshot)?,
+            Some(snapshot) => table.version_at(snapshot)?,
             None => TableVersionRef::Here(table),
         };
-        if let Err(refused) = current.check_exists() {
-            // If the rows left this node after this operation looked it up, report a conflict to force a retry.
-            return Err(if current.is_remote() {
-                attempt.mark_conflict(current.id(), None)
-            } else {
-                refused
-            });
-        }
+        let id = current.id();
+        // If the rows left this node after this operation looked it up, report a conflict to force a retry.
+        let current = LocalRef::new(current).map_err(|_| attempt.mark_conflict(id, None))?;
+        current.check_exists()?;
         attempt.record_schema_read(&current)?;
         Ok((attempt, current))
     }
@@ -145,12 +139,12 @@ impl Transaction {
         &self,
         table: &'t Table,
         schema_epoch: u64,
-    ) -> Result<(MutexGuard<'_, Attempt>, TableVersionRef<'t>), TableError> {
+    ) -> Result<(MutexGuard<'_, Attempt>, LocalRef<'t>), TableError> {
         let (mut attempt, current) = self.enter(table)?;
         if attempt.is_read_only() {
             return Err(TableError::ReadOnlyTransaction);
         }
-        if current.copy().check_epoch(schema_epoch).is_err() {
+        if current.check_epoch(schema_epoch).is_err() {
             return Err(attempt.mark_conflict(current.id(), None));
         }
         current.check_writable()?;
@@ -162,7 +156,7 @@ impl Transaction {
     fn reading<T>(
         &self,
         table: &Table,
-        read: impl FnOnce(&mut consistent::AttemptView<'_>, &TableVersion) -> Result<T, TableError>,
+        read: impl FnOnce(&mut consistent::AttemptView<'_>, &LocalTable) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         let (mut attempt, current) = self.enter(table)?;
         read(&mut consistent::AttemptView { attempt: &mut attempt, store: table.store() }, &current)

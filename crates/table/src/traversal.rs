@@ -9,16 +9,17 @@ use mnemon_term::Term;
 
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::LocalTable;
+use crate::local::view::{CurrentView, Span, View, Walk};
 use crate::object::{Object, objects};
 use crate::router::remote::Request;
 use crate::table::Table;
 use crate::table_version::TableVersion;
-use crate::view::{CurrentView, Span, View, Walk};
 
 /// Up to `count` rows after `key`, or from the start of the table.
 pub(crate) fn rows_after(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     key: Option<&Term>,
     reverse: bool,
     count: usize,
@@ -48,7 +49,7 @@ pub(crate) fn rows_after(
 /// replica stores its rows in key order.
 fn in_hash_order(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     key: Option<&[u8]>,
     count: usize,
 ) -> Result<Vec<Row>, TableError> {
@@ -66,7 +67,7 @@ fn in_hash_order(
     Ok(found.into_values().collect())
 }
 
-impl TableVersion {
+impl LocalTable {
     pub(crate) fn records_after_here(
         &self,
         key: Option<&Term>,
@@ -86,9 +87,9 @@ impl Table {
     pub fn records_after<'f>(&'f self, mut key: Option<&'f Term>, count: usize) -> Boxed<'f, Vec<Object>> {
         Box::pin(async move {
             let table: &TableVersion = self;
-            if !table.is_remote() && !table.has_left_before_read(None).await? {
-                table.check_exists()?;
-                return table.records_after_here(key, count);
+            if let Some(rows) = table.settled_rows(None).await? {
+                rows.check_exists()?;
+                return rows.records_after_here(key, count);
             }
             table.router.require_level(FormatLevel::RECORD_PAGES).await?;
             let first = table.partitions().zip(key).map_or(0, |(of, key)| of.of_key_bytes(&table.key(key)));

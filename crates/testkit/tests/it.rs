@@ -95,16 +95,19 @@ fn a_commit_that_goes_unnoticed_is_found_when_the_others_are_replayed() {
 async fn deferred_commits_apply_in_order_even_if_dropped() {
     let (catalog, late) = Late::catalog(Box::new(ManualClock::at(1_000)));
     let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
-    let count = |by| table.submit(&Op::Increment { key: b"k"[..].into(), by });
+    let count = |by| table.local().unwrap().submit(&Op::Increment { key: b"k"[..].into(), by });
     let (first, dropped, last) = (count(1), count(10), count(100));
-    assert!(matches!(last, CommitResult::Later(_)) && late.proposed() == 3 && table.size() == 0);
+    assert!(
+        matches!(last, CommitResult::Later(_)) && late.proposed() == 3 && table.local().unwrap().size() == 0
+    );
     drop(dropped);
     assert!(matches!(last.await, Ok(Ok(Outcome::Int(111)))));
     assert!(matches!(first.await, Ok(Ok(Outcome::Int(1)))));
     // Another node's commit is applied before the local proposal.
     let (other, between) = (catalog.clone(), table.clone());
     late.before_next(move || {
-        let added = between.submit(&Op::Increment { key: b"k"[..].into(), by: 1_000 }).ready();
+        let added =
+            between.local().unwrap().submit(&Op::Increment { key: b"k"[..].into(), by: 1_000 }).ready();
         assert!(matches!(added, Some(Ok(Ok(Outcome::Int(1_111))))));
         assert_eq!(other.local_store().clock(), 4);
     });

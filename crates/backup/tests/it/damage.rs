@@ -52,7 +52,7 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
             }
         }
     }
-    assert_eq!((table.size(), catalog.commits()), (20, clock));
+    assert_eq!((table.local().unwrap().size(), catalog.commits()), (20, clock));
 }
 
 #[tokio::test]

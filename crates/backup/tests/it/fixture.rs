@@ -24,11 +24,11 @@ async fn model() -> std::sync::Arc<Catalog> {
     for (key, expiry) in [("a", Expiry::Never), ("b", Expiry::At(NOW_MS + 1_000))] {
         let (key, body) = (key.as_bytes().into(), b"value"[..].into());
         let put = Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false };
-        catalog.database(0).submit(&put).ready().unwrap().unwrap().unwrap();
+        catalog.database(0).local().unwrap().submit(&put).ready().unwrap().unwrap().unwrap();
     }
     let fields = vec![(b"f"[..].into(), b"v"[..].into())];
     let put = Op::FieldPut { key: b"h"[..].into(), fields, when: When::Always };
-    catalog.database(0).submit(&put).ready().unwrap().unwrap().unwrap();
+    catalog.database(0).local().unwrap().submit(&put).ready().unwrap().unwrap().unwrap();
     catalog
 }
 
@@ -51,7 +51,7 @@ async fn a_database_that_an_earlier_version_did_not_mark_is_restored() {
     let header = BackupHeader { clock: 0, created_ms: NOW_MS, id: [7; 16], meta };
     let mut writer = BackupWriter::new("test.backup", Vec::new(), &header).unwrap();
     writer.begin_table(&BackedTable { schema: Schema::clone(&database.schema()), database: false }).unwrap();
-    let snapshot = database.snapshot().unwrap();
+    let snapshot = database.local().unwrap().snapshot().unwrap();
     for row in database.pages(&snapshot).flat_map(Result::unwrap) {
         writer.push(&row).unwrap();
     }

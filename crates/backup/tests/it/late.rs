@@ -64,7 +64,7 @@ async fn records_of_a_text_that_were_read_for_the_old_shape_are_refused() {
         let refused = import(&table, format, text).await;
         let is_transforming = matches!(refused, Err(BackupError::Table(TableError::Transforming(_))));
         assert!(is_transforming, "{format}: {refused:?}");
-        assert_eq!(table.size(), 1, "{format}");
+        assert_eq!(table.local().unwrap().size(), 1, "{format}");
     }
 }
 

@@ -57,7 +57,7 @@ async fn restore_bytes(catalog: &Catalog, file: &[u8], plan: &RestorePlan) -> Re
 
 /// All rows of a table in a canonical order, without their versions.
 fn rows(table: &Table) -> Vec<String> {
-    let snapshot = table.snapshot().unwrap();
+    let snapshot = table.local().unwrap().snapshot().unwrap();
     let all: Vec<Row> = table.pages(&snapshot).flat_map(Result::unwrap).collect();
     let mut all: Vec<String> =
         all.iter().map(|row| format!("{:?} {:?} {:?}", row.key(), row.value(), row.expires_at())).collect();

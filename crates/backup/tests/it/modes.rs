@@ -16,13 +16,13 @@ fn set(catalog: &Catalog, key: &str, value: &str, expiry: Expiry) {
         when: When::Always,
         over_bytes_only: false,
     };
-    catalog.database(0).submit(&put).ready().unwrap().unwrap().unwrap();
+    catalog.database(0).local().unwrap().submit(&put).ready().unwrap().unwrap().unwrap();
 }
 
 fn set_field(catalog: &Catalog, key: &str, field: &str) {
     let fields = vec![(field.as_bytes().into(), b"v"[..].into())];
     let put = Op::FieldPut { key: key.as_bytes().into(), fields, when: When::Always };
-    catalog.database(0).submit(&put).ready().unwrap().unwrap().unwrap();
+    catalog.database(0).local().unwrap().submit(&put).ready().unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn an_incompatible_backup_is_rejected_before_any_change() {
             matches!(&refused, Err(BackupError::Misfit { table, .. }) if table == "people"),
             "{refused:?}"
         );
-        assert!(new.get("ahead").is_err() && present.size() == 0);
+        assert!(new.get("ahead").is_err() && present.local().unwrap().size() == 0);
         restore_bytes(&new, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
         assert_eq!(new.get("people").unwrap().schema().attribute_names(), ["id", "name"]);
     }

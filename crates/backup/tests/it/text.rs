@@ -162,7 +162,7 @@ async fn an_error_names_its_line_and_earlier_lines_are_imported() {
             Err(BackupError::Line { line, .. }) => *line,
             other => panic!("{text:?}: {other:?}"),
         };
-        assert_eq!((found, table.size()), (line, there), "{text:?}: {refused:?}");
+        assert_eq!((found, table.local().unwrap().size()), (line, there), "{text:?}: {refused:?}");
     }
 }
 
@@ -196,7 +196,7 @@ async fn an_unclosed_quote_is_rejected_and_earlier_lines_are_imported() {
         let (_, table) = people_table().await;
         let message = import(&table, TextFormat::Csv, text.as_bytes()).await.unwrap_err().to_string();
         assert!(message.contains(line) && message.contains("quote"), "{message}");
-        assert_eq!(table.size(), there, "{text:?}");
+        assert_eq!(table.local().unwrap().size(), there, "{text:?}");
     }
     let (_, table) = people_table().await;
     assert_eq!(import(&table, TextFormat::Csv, whole.as_bytes()).await.unwrap(), 2);
@@ -341,7 +341,8 @@ async fn exported_expiry_times_are_imported() {
         let expiries = [Some(Expiry::Never), Some(Expiry::At(now_ms + 77)), None];
         let each: Vec<_> = all.iter().map(Record::as_ref).zip(expiries).collect();
         let times = |table: &Table| {
-            let of = |id: i64| table.get(&table.key_bytes(&Term::from(id))).unwrap();
+            let of =
+                |id: i64| table.local().unwrap().get(&table.key_bytes(&Term::from(id))).unwrap().unwrap();
             (0..3).map(|id| of(id).expires_at()).collect::<Vec<_>>()
         };
         for format in [TextFormat::Jsonl, TextFormat::Csv] {

@@ -28,7 +28,7 @@ async fn a_backup_is_rewritten_with_another_shape_and_without_a_table() {
         when: When::Always,
         over_bytes_only: false,
     };
-    old.database(3).submit(&put).ready().unwrap().unwrap().unwrap();
+    old.database(3).local().unwrap().submit(&put).ready().unwrap().unwrap().unwrap();
     let file = backup(&old).await;
 
     let wider = |table: &BackedTable| {

@@ -51,7 +51,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
         let (read, ()) = timed(async { read(&table, rows, reads) }).await?;
         let after = resident_bytes(std::process::id())?;
         let grown = after.saturating_sub(before);
-        let disc_bytes = table.info().disc_bytes.unwrap_or_default();
+        let disc_bytes = table.local()?.info().disc_bytes.unwrap_or_default();
         node.shutdown().await;
         let line = Record::new("disc-only")
             .with("rows", rows)
@@ -88,7 +88,7 @@ fn fill(table: &Table, rows: u64) -> Result<(), Error> {
         }
         let number = i64::try_from(number).unwrap_or(0);
         let record = Row::new([TermRef::from(number), TermRef::from(&body[..])]).map_err(failed)?;
-        table.dirty_write(record.as_ref())?;
+        table.local()?.dirty_write(record.as_ref())?;
     }
     Ok(())
 }
@@ -96,7 +96,10 @@ fn fill(table: &Table, rows: u64) -> Result<(), Error> {
 fn read(table: &Table, rows: u64, reads: u64) -> Result<(), Error> {
     for number in 0..reads {
         let key = key(number, rows);
-        table.dirty_read(&Term::from(key))?.ok_or_else(|| failed(format!("record {key} is missing")))?;
+        table
+            .local()?
+            .dirty_read(&Term::from(key))?
+            .ok_or_else(|| failed(format!("record {key} is missing")))?;
     }
     Ok(())
 }

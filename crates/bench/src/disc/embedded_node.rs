@@ -72,10 +72,10 @@ impl DiscFixture {
             let (rows, few) = (create(&node, "rows", interval).await?, create(&node, "few", interval).await?);
             create(&node, "durable", Durability::Commit).await?;
             for number in 0..records {
-                rows.dirty_write(record(number)?.as_ref())?;
+                rows.local()?.dirty_write(record(number)?.as_ref())?;
             }
             for number in 0..1_000 {
-                few.dirty_write(record(number)?.as_ref())?;
+                few.local()?.dirty_write(record(number)?.as_ref())?;
             }
             node.shutdown().await;
             Ok::<(), Error>(())
@@ -108,8 +108,12 @@ impl DiscFixture {
             let node = self.start(false).await?;
             let load_ms = began.elapsed().as_secs_f64() * 1e3;
             let rows = node.catalog().get("rows")?;
-            if rows.size() != self.records as usize {
-                return Err(failed(format!("loaded {} records, expected {}", rows.size(), self.records)));
+            if rows.local()?.size() != self.records as usize {
+                return Err(failed(format!(
+                    "loaded {} records, expected {}",
+                    rows.local()?.size(),
+                    self.records
+                )));
             }
             let writes = overwrite_rate(&rows, phase, self.records.min(OVERWRITTEN_KEYS))?;
             let (commits, group) = commit(&node, phase).await?;
@@ -129,7 +133,7 @@ fn overwrite_rate(table: &Table, phase: Duration, keys: u32) -> Result<f64, Erro
             for _ in 0..100 {
                 state = (state * 69069 + 1) & 0xffff_ffff;
                 let number = u32::try_from(state >> 8).unwrap_or(0) % keys;
-                table.dirty_write(record(number)?.as_ref())?;
+                table.local()?.dirty_write(record(number)?.as_ref())?;
             }
             count += 100;
         }

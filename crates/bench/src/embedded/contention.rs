@@ -23,7 +23,7 @@ pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
     let table = ours.counters()?.untyped().clone();
     let zero = TableRecord::new([TermRef::from(1i64), TermRef::from(0i64)])
         .map_err(mnemon_table::TableError::from)?;
-    table.dirty_write(zero.as_ref())?;
+    table.local()?.dirty_write(zero.as_ref())?;
     let started = clock::now();
     let done = ours.tasks(|_| {
         let (catalog, table) = (ours.node.catalog().clone(), table.clone());
@@ -40,7 +40,7 @@ pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
         }
     })?;
     let seconds = started.elapsed().as_secs_f64();
-    let found = table.dirty_read(&Term::Int(1))?;
+    let found = table.local()?.dirty_read(&Term::Int(1))?;
     let sum = found.and_then(|object| object.record().get(1)?.as_int()).unwrap_or(0);
     if sum.unsigned_abs() != done {
         return Err(Error::Embedded(format!(

@@ -17,11 +17,12 @@ const LARGE_TYPES: &[(&str, (usize, usize))] = &[
     ("store::TableReplica", (135, 20)),
     ("table::Admin", (190, 36)),
     ("table::Catalog", (120, 18)),
-    ("table::TableVersion", (270, 38)),
+    ("table::LocalTable", (105, 22)),
+    ("table::TableVersion", (180, 27)),
 ];
 
-/// Its forwarders do not count.
-const COMPAT: &str = "table/src/catalog/compat.rs";
+/// The name of the files with forwarders, which do not count.
+const COMPAT: &str = "/compat.rs";
 
 /// For each folder of `table`, the modules that its code must not name.
 const FORBIDDEN: &[(&str, &[&str])] = &[
@@ -35,7 +36,7 @@ const ADMIN_USERS: &[&str] = &[
     "table/src/admin",
     "table/src/catalog.rs",
     "table/src/catalog/cluster.rs",
-    COMPAT,
+    "table/src/catalog/compat.rs",
     "table/src/lib.rs",
     "table/src/router/remote/serve.rs",
 ];
@@ -83,7 +84,7 @@ fn methods_are_counted_by_type() {
 #[test]
 fn no_type_outgrows_its_limit() {
     let mut sizes = BTreeMap::<String, (usize, usize)>::new();
-    for (path, code) in sources().iter().filter(|(path, _)| *path != COMPAT) {
+    for (path, code) in sources().iter().filter(|(path, _)| !path.ends_with(COMPAT)) {
         for (name, methods) in methods_by_type(code) {
             let size = sizes.entry(format!("{}::{name}", path.split('/').next().unwrap())).or_default();
             *size = (size.0 + methods, size.1 + 1);

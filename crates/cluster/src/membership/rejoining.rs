@@ -102,7 +102,11 @@ pub(crate) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: 
 fn is_empty(catalog: &Catalog) -> bool {
     catalog.directory().remote_tables().is_empty()
         && catalog.directory().everything_partitioned().is_empty()
-        && catalog.directory().tables().iter().all(|table| table.is_database() && table.size() == 0)
+        && catalog
+            .directory()
+            .tables()
+            .iter()
+            .all(|table| table.is_database() && table.here().is_none_or(|rows| rows.size() == 0))
 }
 
 /// The alarm of a member that another cluster also takes for its own.

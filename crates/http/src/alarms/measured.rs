@@ -181,7 +181,7 @@ impl Totals {
             sync_seconds: disc.sync_seconds,
             refused: refused_at(["memory", "client_memory"]),
             shed: refused_at(["clients", "output"]),
-            evicted: tables.iter().map(|table| table.info().evicted).sum(),
+            evicted: tables.iter().map(|table| table.recent_info().evicted).sum(),
         }
     }
 

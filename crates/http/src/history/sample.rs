@@ -66,7 +66,7 @@ impl Sample {
         let mut tables = Vec::new();
         let mut known = HashMap::new();
         for table in catalog.directory().tables_here() {
-            let (id, info) = (table.id(), table.info());
+            let (id, info) = (table.id(), table.recent_info());
             if info.expired > 0 || info.evicted > 0 {
                 let before = removed.known.get(&id).copied().unwrap_or_default();
                 removed.expired += info.expired.saturating_sub(before.0);

@@ -24,7 +24,11 @@ fn an_export_that_breaks_off_does_not_look_complete() {
     let table = site.runtime.block_on(node.catalog.admin().create(schema)).unwrap();
     let value = Term::from("x".repeat(VALUE).as_str());
     for key in 0..ROWS {
-        table.dirty_write(Record::new([&Term::from(key), &value]).unwrap().as_ref()).unwrap();
+        table
+            .local()
+            .unwrap()
+            .dirty_write(Record::new([&Term::from(key), &value]).unwrap().as_ref())
+            .unwrap();
     }
     // In HTTP/1.0, closing the connection marks the end of the body.
     for version in ["1.0", "1.1"] {

@@ -27,7 +27,7 @@ async fn a_bucket_may_be_a_table_that_others_see() {
         )
         .await;
     let table = catalog.get("line.b").expect("the bucket's table");
-    assert!(table.dirty_read(&Term::from("k")).expect("a table").is_some());
+    assert!(table.local().unwrap().dirty_read(&Term::from("k")).expect("a table").is_some());
     follower.say("SUBSCRIBE b\r\nGET b k", "v\r\nOK\r\n").await;
     client.say("PUT b k w\r\nDELETE b k\r\nDELETE b k\r\nGET b k", "OK\r\nOK\r\nOK\r\n\r\nOK\r\n").await;
     follower.expect("k SET TO w\r\nk DELETED\r\n").await;
@@ -73,7 +73,7 @@ async fn a_record_that_others_wrote_never_becomes_a_line_of_its_own() {
     let table = catalog.get("line.b").expect("the bucket's table");
     let write = |key: &str, value: &str| {
         let record = Record::new([&Term::from(key), &Term::from(value)]).expect("it is small");
-        table.dirty_write(record.as_ref()).expect("a table");
+        table.local().unwrap().dirty_write(record.as_ref()).expect("a table");
     };
     write("k", "1\r\nERROR");
     write("spaced", "a value");

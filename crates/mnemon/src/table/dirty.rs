@@ -66,13 +66,13 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             let mut encoded = self.encode(record)?;
             if encoded.needs_merge() && self.table.kind() != Kind::Bag && !self.table.is_remote() {
                 if let Some(when) = encoded.merge_condition(&self.table)
-                    && self.table.dirty_write_if(encoded.prepared(), when)?
+                    && self.table.local_without_quorum()?.dirty_write_if(encoded.prepared(), when)?
                 {
                     return Ok(());
                 }
-                encoded.merge(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
+                encoded.merge(self.table.local()?.dirty_read(&encoded.key()?)?.as_ref())?;
             }
-            self.table.dirty_write(encoded.prepared())
+            self.table.local_without_quorum()?.dirty_write(encoded.prepared())
         })
     }
 
@@ -81,7 +81,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `insert_new`.
     pub fn dirty_insert_new(&self, record: &T) -> Result<bool, Error> {
-        self.reencoding_now(|| self.table.dirty_insert_new(self.encode(record)?.prepared()))
+        self.reencoding_now(|| {
+            self.table.local_without_quorum()?.dirty_insert_new(self.encode(record)?.prepared())
+        })
     }
 
     /// See [`delete`](Self::delete).
@@ -91,7 +93,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub fn dirty_delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         let version = self.version();
         let bytes = self.keys().bytes(version, key)?;
-        self.deleted(key, removed(&self.accepted(version.submit_now(&delete_op(&bytes))?)?))
+        self.deleted(
+            key,
+            removed(&self.accepted(version.local_without_quorum()?.submit_now(&delete_op(&bytes))?)?),
+        )
     }
 
     /// See [`delete_object`](Self::delete_object).
@@ -101,14 +106,15 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub fn dirty_delete_object(&self, record: &T) -> Result<bool, Error> {
         self.reencoding_now(|| {
             let encoded = self.encode(record)?;
-            let is_deleted = self.table.dirty_delete_object(encoded.prepared())?;
+            let is_deleted = self.table.local_without_quorum()?.dirty_delete_object(encoded.prepared())?;
             if is_deleted || !encoded.has_synonyms() {
                 return Ok(is_deleted);
             }
-            match encoded.find_in(&self.table.dirty_lookup(&encoded.key()?)?) {
-                Some(stored) => {
-                    self.table.dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record()))
-                }
+            match encoded.find_in(&self.table.local()?.dirty_lookup(&encoded.key()?)?) {
+                Some(stored) => self
+                    .table
+                    .local_without_quorum()?
+                    .dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record())),
                 None => Ok(false),
             }
         })
@@ -126,7 +132,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ) -> Result<i64, Error> {
         let (place, key) = (self.place_of(attribute)?, self.keys().term(key)?);
         self.check_key(&key)?;
-        self.table.dirty_update_counter(&key, place, by)
+        self.table.local_without_quorum()?.dirty_update_counter(&key, place, by)
     }
 
     /// See [`range`](Self::range).

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use mnemon_table::schema::Schema;
-use mnemon_table::{TableError as Error, TableInfo, TableVersion};
+use mnemon_table::{LocalTable, TableError as Error, TableInfo, TableVersion};
 
 use super::{Difference, Table};
 use crate::budget;
@@ -39,7 +39,7 @@ impl<T> Table<T> {
     #[doc(alias = "is_empty")]
     pub fn size(&self) -> usize {
         let table: &TableVersion = self.untyped();
-        if table.is_remote() { table.recent_info().size } else { table.size() }
+        table.here().map_or_else(|| table.recent_info().size, LocalTable::size)
     }
 
     /// Like [`size`](Self::size), but never cached. Sends one request per partition.

@@ -162,16 +162,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let delete = || async {
             let version = self.version();
-            let bytes = self.keys().bytes(version, key)?;
-            // Await in a separate statement, so that the temporary operation is not borrowed across the await.
-            let verdict = version.submit(&delete_op(&bytes));
-            let any = match verdict.await {
-                Ok(outcome) => removed(&self.accepted(outcome)?),
-                Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
-                    version.delete(&self.keys().term(key)?).await?
+            if let Some(rows) = version.here() {
+                let bytes = self.keys().bytes(version, key)?;
+                // Await in a separate statement, so that the temporary operation is not borrowed across the await.
+                let verdict = rows.submit(&delete_op(&bytes));
+                match verdict.await {
+                    Ok(outcome) => return self.deleted(key, removed(&self.accepted(outcome)?)),
+                    Err(refused) if version.is_refused_by_move(&refused).await => {}
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
-            };
+            }
+            let any = version.delete(&self.keys().term(key)?).await?;
             self.deleted(key, any)
         };
         let work = pin!(self.table.with_current_schema(delete));

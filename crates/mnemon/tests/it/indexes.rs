@@ -105,7 +105,9 @@ async fn a_composite_index_returns_a_range_in_its_order_also_across_partitions()
         assert_eq!(seats.filter(filter()).await.unwrap(), [10, 7, 4, 1].map(|id| seat(id, id)));
         assert_eq!(seats.filter(Seat::NUMBER.eq(-3)).await.unwrap(), [seat(3, 3)]);
     }
-    let plan = |filter: mnemon::Filter<Seat>| local.untyped().plan(&filter.to_query(&local).unwrap());
+    let plan = |filter: mnemon::Filter<Seat>| {
+        local.untyped().local().unwrap().plan(&filter.to_query(&local).unwrap())
+    };
     assert!(matches!(plan(filter()), Plan::Index { attribute: 2, .. }));
     assert_ne!(plan(filter()), plan(Seat::HALL.eq("h1")), "the second attribute narrows the range");
     cluster.shutdown().await;

@@ -1,8 +1,8 @@
-//! The methods of `Node::catalog` that released programs may call, although they have moved to parts of the catalog.
+//! The methods of `Node::catalog` and `Table::untyped` that released programs may call, although they have moved.
 
 #![allow(deprecated, reason = "this checks the forwarders")]
 
-use mnemon::{Durability, Error, Storage};
+use mnemon::{Durability, Error, Storage, Term};
 
 #[tokio::test]
 async fn moved_methods_still_work_in_a_spawned_task() {
@@ -20,4 +20,17 @@ async fn moved_methods_still_work_in_a_spawned_task() {
         catalog.table("t").map(drop)
     };
     assert_eq!(tokio::spawn(program).await.unwrap(), Err(Error::NoTable("t".to_owned())));
+}
+
+#[tokio::test]
+async fn a_handle_still_reads_and_writes_its_replica() {
+    let node = crate::node().await;
+    let typed = node.create_table::<(i64, i64)>("t").await.unwrap();
+    typed.write(&(1, 10)).await.unwrap();
+    let (table, key) = (typed.untyped(), Term::Int(1));
+    assert_eq!(table.dirty_update_counter(&key, 1, 5), Ok(15));
+    assert_eq!((table.size(), table.info().size, table.dirty_first()), (1, 1, Ok(Some(key.clone()))));
+    assert!(table.get(&table.key_bytes(&key)).is_some());
+    assert_eq!(table.dirty_delete(&key), Ok(true));
+    assert!(matches!(table.try_get(&table.key_bytes(&key)), Ok(None)));
 }

@@ -133,7 +133,9 @@ async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Nod
         client.send(&format!("BLPOP {key} 0")).await;
         clients.push(client);
         let queued = async {
-            while replicas.iter().map(|replica| replica.waiting_clients()).sum::<usize>() < clients.len() {
+            while replicas.iter().map(|replica| replica.local().unwrap().waiting_clients()).sum::<usize>()
+                < clients.len()
+            {
                 tokio::task::yield_now().await;
             }
         };
@@ -260,7 +262,7 @@ async fn a_database_stores_keys_in_partitions_past_240() {
         assert_eq!(client.ask(&format!("SET {key} {partition}")).await, "OK");
         assert_eq!(client.ask(&format!("GET {key}")).await, partition.to_string());
         let name = &of.names()[partition];
-        assert_eq!(catalog.directory().partition_here(name).unwrap().size(), 1, "{name}");
+        assert_eq!(catalog.directory().partition_here(name).unwrap().local().unwrap().size(), 1, "{name}");
         assert!(catalog.directory().is_partition(name), "{name}");
     }
     client.check(&[("DBSIZE", "5")]).await;

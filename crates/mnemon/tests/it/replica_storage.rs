@@ -58,7 +58,16 @@ async fn only_disk_replicas_vote_and_writes_survive_a_restart_of_all_nodes() {
     for node in 0..3 {
         assert_eq!(counter(&cluster[node]).await, 1);
         assert_eq!(
-            cluster[node].catalog().directory().replica("t").unwrap().info().disc_bytes.is_some(),
+            cluster[node]
+                .catalog()
+                .directory()
+                .replica("t")
+                .unwrap()
+                .local()
+                .unwrap()
+                .info()
+                .disc_bytes
+                .is_some(),
             node == 2
         );
     }

@@ -13,13 +13,20 @@ fn set(node: &Node, key: &str, value: &str) -> Result<(), mnemon_table::TableErr
         when: When::Always,
         over_bytes_only: false,
     };
-    let answer = node.catalog().database(0).submit(&put).ready().expect("a local table answers at once");
+    let answer = node
+        .catalog()
+        .database(0)
+        .local()
+        .expect("a replica")
+        .submit(&put)
+        .ready()
+        .expect("a local table answers at once");
     answer.map(drop)
 }
 
 fn get(node: &Node, key: &str) -> Option<String> {
     let table = node.catalog().database(0);
-    let row = table.get(key.as_bytes())?;
+    let row = table.local().expect("a replica").get(key.as_bytes()).expect("a read")?;
     Some(String::from_utf8_lossy(row.body()).into_owned())
 }
 
@@ -61,7 +68,7 @@ async fn a_start_completes_the_table_that_a_crash_left_half_restored() {
     std::fs::write(data.join("restore-pending"), &note).expect("it can be written");
 
     let node = Node::builder().data(&data).start().await.expect("a node");
-    assert_eq!(node.catalog().database(0).size() as u64, report.rows);
+    assert_eq!(node.catalog().database(0).local().expect("a replica").size() as u64, report.rows);
     assert!(set(&node, "k", "v").is_ok() && !data.join("restore-pending").exists());
     node.shutdown().await;
 
@@ -74,7 +81,7 @@ async fn a_start_completes_the_table_that_a_crash_left_half_restored() {
     assert!(Node::builder().data(&data).start().await.is_err());
     std::fs::remove_file(data.join("restore-pending")).expect("it is there");
     let node = Node::builder().data(&data).start().await.expect("a node");
-    assert_eq!(node.catalog().database(0).size(), 501);
+    assert_eq!(node.catalog().database(0).local().expect("a replica").size(), 501);
     node.shutdown().await;
 }
 
@@ -101,7 +108,10 @@ async fn a_recreated_table_on_disc_is_there_after_a_restart() {
     let node = Node::builder().data(&data).start().await.expect("a node");
     let table = node.catalog().get("t").expect("it is there");
     assert_eq!(
-        (table.size(), table.index_read("v", &Term::from("v")).await.expect("an index").len()),
+        (
+            table.local().expect("a replica").size(),
+            table.index_read("v", &Term::from("v")).await.expect("an index").len()
+        ),
         (300, 300)
     );
     node.shutdown().await;

@@ -68,7 +68,7 @@ async fn check(node: &Node, name: &str) {
     let table = node.catalog().get(name).expect("the table");
     let text = |id: i64| if id < 2_000 { "second" } else { "first" };
     assert_eq!(count(&table).await, 2_000, "{name}");
-    assert_eq!(table.size(), 2_000, "{name}");
+    assert_eq!(table.local().expect("a replica").size(), 2_000, "{name}");
     for id in (0..ROWS).step_by(37) {
         let found = table.read(&Term::from(id)).await.expect("a read");
         let expected = (id >= 1_000).then(|| record(id, text(id)).into_bytes());
@@ -77,7 +77,7 @@ async fn check(node: &Node, name: &str) {
     }
     let group = table.index_read("group", &Term::from(3)).await.expect("an index read");
     assert_eq!(group.len(), 200, "{name}");
-    let info = table.info();
+    let info = table.local().expect("a replica").info();
     assert!(info.disc_bytes.is_some(), "{info:?}");
     assert!(info.memory_bytes < 1 << 20, "{info:?}");
     if table.kind() == Kind::OrderedSet {
@@ -101,13 +101,13 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     for (name, kind) in kinds {
         let table = node.catalog().get(name).expect("the table");
         for id in 0..ROWS {
-            table.dirty_write(record(id, "first").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write");
         }
         for id in 0..2_000 {
             if kind == Kind::Bag {
-                table.dirty_delete(&Term::from(id)).expect("a delete");
+                table.local().expect("a replica").dirty_delete(&Term::from(id)).expect("a delete");
             }
-            table.dirty_write(record(id, "second").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "second").as_ref()).expect("a write");
         }
         for id in 0..1_000 {
             assert!(table.delete(&Term::from(id)).await.expect("a delete"));
@@ -123,7 +123,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     let table = node.catalog().get("ordered").expect("the table");
     table.write_with_ttl(record(9_999, "short").as_ref(), 1).await.expect("a write");
     let expired = async {
-        while table.size() > 2_000 {
+        while table.local().expect("a replica").size() > 2_000 {
             tokio::task::yield_now().await;
         }
     };
@@ -148,7 +148,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
 
     let node = start(&data).await;
     let ordered = node.catalog().get("ordered").expect("the table");
-    assert_eq!((count(&ordered).await, ordered.size()), (1_999, 1_999));
+    assert_eq!((count(&ordered).await, ordered.local().expect("a replica").size()), (1_999, 1_999));
     ordered.write(record(1_500, "second").as_ref()).await.expect("a write");
     let set = node.catalog().get("set").expect("the table");
     assert!(set.delete(&Term::from(5_000)).await.expect("a delete"));
@@ -162,7 +162,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
 
     let node = start(&data).await;
     check(&node, "ordered").await;
-    assert_eq!(node.catalog().get("set").expect("the table").size(), 0);
+    assert_eq!(node.catalog().get("set").expect("the table").local().expect("a replica").size(), 0);
     node.shutdown().await;
     let trees = fs::read_dir(data.join("rows")).expect("the rows").count();
     assert_eq!(trees, 2, "what was dropped or emptied is gone");
@@ -189,7 +189,7 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
         let schema = schema(name, kind).alter().storage(Storage::Ram).build().expect("a schema");
         let table = node.catalog().admin().create(schema).await.expect("a table");
         for id in 0..700 {
-            table.dirty_write(record(id, "first").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write");
         }
         table.write_with_ttl(record(700, "lives long").as_ref(), 3_600_000).await.expect("a write");
     }
@@ -202,8 +202,15 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
             node.catalog().admin().change_table_storage(name, to, Durability::Commit).await.expect("a move");
             let table = node.catalog().get(name).expect("the table");
             assert_eq!(table.schema().storage(), to);
-            assert_eq!((seen(&table).await, table.info().expiring), (rows, 1), "{name} in {to}");
-            assert_eq!(table.info().disc_bytes.is_some(), to == Storage::DiscOnly);
+            assert_eq!(
+                (seen(&table).await, table.local().expect("a replica").info().expiring),
+                (rows, 1),
+                "{name} in {to}"
+            );
+            assert_eq!(
+                table.local().expect("a replica").info().disc_bytes.is_some(),
+                to == Storage::DiscOnly
+            );
             table.write(record(5, &format!("round {round}")).as_ref()).await.expect("a write");
             table.delete(&Term::from(5)).await.expect("a delete");
             table.write(record(5, "first").as_ref()).await.expect("a write");
@@ -221,8 +228,14 @@ async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
             // RAM tables are empty after a restart.
             for name in ["set", "ordered", "bag"] {
                 let table = node.catalog().get(name).expect("the table");
-                assert_eq!(table.size(), 0);
-                (0..700).for_each(|id| table.dirty_write(record(id, "first").as_ref()).expect("a write"));
+                assert_eq!(table.local().expect("a replica").size(), 0);
+                (0..700).for_each(|id| {
+                    table
+                        .local()
+                        .expect("a replica")
+                        .dirty_write(record(id, "first").as_ref())
+                        .expect("a write")
+                });
                 let long = record(700, "lives long");
                 table.write_with_ttl(long.as_ref(), 3_600_000).await.expect("a write");
             }
@@ -263,7 +276,7 @@ async fn compaction_stops_with_the_node() {
         };
         assert_eq!(count(&table).await, if round == 0 { 0 } else { 2_000 }, "round {round}");
         for id in 0..2_000 {
-            table.dirty_write(record(id, "first").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write");
         }
         drop(table);
         node.shutdown().await;
@@ -278,7 +291,7 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
     for name in ["good", "bad"] {
         let table = node.catalog().admin().create(schema(name, Kind::OrderedSet)).await.expect("a table");
         for id in 0..2_000 {
-            table.dirty_write(record(id, "first").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write");
         }
         ids.push(table.id().0);
     }
@@ -344,7 +357,9 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
         let mut ids = Vec::new();
         for name in ["good", "bad"] {
             let table = node.catalog().admin().create(schema(name, Kind::Set)).await.expect("a table");
-            (0..300).for_each(|id| table.dirty_write(record(id, "first").as_ref()).expect("a write"));
+            (0..300).for_each(|id| {
+                table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write")
+            });
             ids.push(table.id().0);
         }
         node.shutdown().await;
@@ -395,7 +410,9 @@ async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
     let table = node.catalog().admin().create(schema).await.expect("a table");
     let key = "k".repeat(70_000);
     let record = Record::new(&[Term::from(key.as_str()), Term::from(1)]).expect("a record");
-    for refused in [table.write(record.as_ref()).await, table.dirty_write(record.as_ref())] {
+    for refused in
+        [table.write(record.as_ref()).await, table.local().expect("a replica").dirty_write(record.as_ref())]
+    {
         match refused {
             Err(TableError::BadRecord { table, cause }) => {
                 assert!(table == "long" && cause.contains("70002 bytes"), "{table}: {cause}");
@@ -427,7 +444,7 @@ async fn an_oversized_key_is_absent_for_every_kind_of_read() {
         let long = Term::from("k".repeat(70_000));
         let record = Record::new(&[long.clone(), Term::from(1)]).expect("a record");
         assert!(table.read(&long).await.expect("a read").is_none());
-        assert!(table.dirty_read(&long).expect("a read").is_none());
+        assert!(table.local().expect("a replica").dirty_read(&long).expect("a read").is_none());
         assert!(table.lookup(&long).await.expect("a read").is_empty());
         assert!(!table.delete(&long).await.expect("a delete"));
         let object = table.delete_object(record.as_ref()).await;

@@ -35,9 +35,13 @@ async fn filled(data: &Path) -> Node {
     for (name, kind) in KINDS {
         let table = node.catalog().admin().create(schema(name, kind)).await.expect("a table");
         for id in 0..ROWS {
-            table.dirty_write(record(id, "first").as_ref()).expect("a write");
+            table.local().expect("a replica").dirty_write(record(id, "first").as_ref()).expect("a write");
             if kind == Kind::Bag {
-                table.dirty_write(record(id, "another").as_ref()).expect("a write");
+                table
+                    .local()
+                    .expect("a replica")
+                    .dirty_write(record(id, "another").as_ref())
+                    .expect("a write");
             }
         }
         for id in 0..EXPIRING as i64 {
@@ -67,7 +71,12 @@ async fn seen(node: &Node, name: &str) -> Seen {
     let mut records = folded.await.expect("a fold");
     records.sort_unstable();
     let indexed = table.index_read("group", &Term::from(3)).await.expect("an index read").len();
-    Seen { records, indexed, expiring: table.info().expiring, size: table.size() }
+    Seen {
+        records,
+        indexed,
+        expiring: table.local().expect("a replica").info().expiring,
+        size: table.local().expect("a replica").size(),
+    }
 }
 
 async fn all(node: &Node) -> Vec<Seen> {
@@ -83,10 +92,14 @@ fn disturb(node: &Node) {
     for (name, _) in KINDS {
         let table = table(node, name);
         for id in (0..100).chain([ROWS]) {
-            table.dirty_delete(&Term::from(id)).expect("a delete");
+            table.local().expect("a replica").dirty_delete(&Term::from(id)).expect("a delete");
         }
-        (90..200).for_each(|id| table.dirty_write(record(id, "later").as_ref()).expect("a write"));
-        (5_000..5_100).for_each(|id| table.dirty_write(record(id, "new").as_ref()).expect("a write"));
+        (90..200).for_each(|id| {
+            table.local().expect("a replica").dirty_write(record(id, "later").as_ref()).expect("a write")
+        });
+        (5_000..5_100).for_each(|id| {
+            table.local().expect("a replica").dirty_write(record(id, "new").as_ref()).expect("a write")
+        });
     }
 }
 
@@ -227,7 +240,7 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
             table.write(kept.as_ref()).await.expect("it takes writes");
         }
         node.restore(name, RestorePlan::only(["t"], Mode::Recreate)).await.expect("it is in RAM again");
-        assert_eq!(node.catalog().get("t").expect("it is there").size(), 1);
+        assert_eq!(node.catalog().get("t").expect("it is there").local().expect("a replica").size(), 1);
         let moved =
             node.catalog().admin().change_table_storage("t", Storage::DiscOnly, Durability::Commit).await;
         assert!(matches!(&moved, Err(TableError::BadRecord { table, .. }) if table == "t"), "{moved:?}");

@@ -92,10 +92,13 @@ impl Change {
         let is_applied = self.is_applied(&table);
         let schema = table.schema().clone();
         assert_eq!(schema.arity(), if self == Self::Transform && is_applied { 2 } else { 3 });
-        assert_eq!(table.info().disc_bytes.is_some(), schema.storage() == Storage::DiscOnly);
+        assert_eq!(
+            table.local().expect("a replica").info().disc_bytes.is_some(),
+            schema.storage() == Storage::DiscOnly
+        );
         // RAM tables are empty after a restart.
         let rows = if is_restarted && schema.storage() == Storage::Ram { 0 } else { ROWS };
-        assert_eq!(table.size() as i64, rows);
+        assert_eq!(table.local().expect("a replica").size() as i64, rows);
         let sum = table.fold((0, 0), |(count, sum), record| (count + 1, sum + number(record, 0)));
         assert_eq!(sum.await.expect("it answers"), (rows, (0..rows).sum::<i64>()));
         for id in (0..rows).step_by(7) {
@@ -238,7 +241,17 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     assert!(again.catalog.local_store().copies().iter().filter(|copy| copy.is_disc_only()).count() <= 1);
     assert!(
         trees.restart().names().len() <= 2
-            && on_disc == (again.catalog.directory().replica("t").expect("it").info().disc_bytes.is_some())
+            && on_disc
+                == (again
+                    .catalog
+                    .directory()
+                    .replica("t")
+                    .expect("it")
+                    .local()
+                    .expect("a replica")
+                    .info()
+                    .disc_bytes
+                    .is_some())
     );
     is_applied
 }
@@ -356,7 +369,10 @@ async fn writes_and_subscriptions_continue_while_the_rows_move() {
     assert!(events.try_recv().is_none(), "a move produces no events");
     // A handle from before the moves agrees with the catalog.
     let newest = held.catalog.directory().replica("t").expect("the table");
-    assert_eq!((table.id(), table.size()), (newest.id(), newest.size()));
+    assert_eq!(
+        (table.id(), table.local().expect("a replica").size()),
+        (newest.id(), newest.local().expect("a replica").size())
+    );
     held.catalog.admin().drop_table("t").await.expect("a drop");
     assert!(events.recv().await.is_none());
     assert!(matches!(table.read(&Term::Int(1)).await, Err(TableError::NoTable(_))));
@@ -433,7 +449,7 @@ async fn transactions_across_moves_lose_nothing_and_see_one_state() {
     let (moves, sums) = (moving.await.expect("it moves"), reader.await.expect("it reads"));
     println!("{} transfers and {sums} sums during {moves} moves", done.load(Ordering::SeqCst));
     let sum = table.fold(0, |sum, record| sum + number(record, 1)).await.expect("a fold");
-    assert_eq!((sum, table.size() as i64), (total, ROWS));
+    assert_eq!((sum, table.local().expect("a replica").size() as i64), (total, ROWS));
 }
 
 #[tokio::test]
@@ -456,7 +472,7 @@ async fn a_snapshot_from_before_a_move_retains_its_rows_until_dropped() {
     let still = moment.tables().iter().find(|still| still.table.name() == "t").expect("the table");
     let rows: usize = moment.pages(still).map(|page| page.expect("a page").len()).sum();
     assert_eq!(rows as i64, ROWS, "the rows of the moment");
-    assert_eq!(table.size() as i64, ROWS / 2);
+    assert_eq!(table.local().expect("a replica").size() as i64, ROWS / 2);
     drop(moment);
     held.catalog.maintenance().maintain();
     assert_eq!((old.len(), old.memory()), (0, 0), "the old rows are no longer visible");

@@ -91,7 +91,7 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
         let copy = catalog.local_store().copy(table.id()).expect("the copy of a table");
         let schema = table.schema().clone();
         let is_empty = after_restart && schema.storage() == Storage::Ram;
-        let rows = if is_empty { ROWS as usize } else { table.size() };
+        let rows = if is_empty { ROWS as usize } else { table.local().expect("a replica").size() };
         let grouped = table.index_read("group", &Term::Int(1)).await.map(|rows| rows.len());
         let grouped = if is_empty { grouped.map(|_| 2) } else { grouped };
         all.push(format!(

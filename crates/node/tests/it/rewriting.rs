@@ -38,7 +38,7 @@ impl FaultyCatalog {
         let (names, rows): (&[&str], i64) =
             if is_new { (&["id", "group"], ROWS) } else { (&["id", "group", "note"], ROWS) };
         assert_eq!(table.schema().attribute_names(), names);
-        assert_eq!(table.size() as i64, rows);
+        assert_eq!(table.local().expect("a replica").size() as i64, rows);
         for id in 0..ROWS {
             let found = table.read(&Term::Int(id)).await.expect("it answers").expect("no record is lost");
             assert_eq!(found.record().arity(), names.len());
@@ -142,10 +142,10 @@ async fn a_table_moves_to_disc_and_back_and_its_schema_shows_it() {
     held.log.sync(SYNC_WITHIN).unwrap();
     let again = FaultyCatalog::start(&disc.restart(Fate::Lost));
     let found = again.catalog.get("t").unwrap();
-    assert_eq!(found.size() as i64, ROWS + 1);
+    assert_eq!(found.local().expect("a replica").size() as i64, ROWS + 1);
     assert_eq!(found.index_read("group", &Term::Int(3)).await.unwrap().len() as i64, ROWS / 4);
     again.catalog.admin().change_table_storage("t", Storage::Ram, Durability::Commit).await.unwrap();
-    assert_eq!(found.size() as i64, ROWS + 1);
+    assert_eq!(found.local().expect("a replica").size() as i64, ROWS + 1);
     let none = Catalog::local(Box::new(ManualClock::at(1)));
     let none = Arc::new(none);
     none.admin().create(old_shape().alter().storage(Storage::Ram).build().unwrap()).await.unwrap();
@@ -198,7 +198,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     );
     if turn % 3 == 1 && is_made {
         // A RAM table is empty after a restart.
-        assert_eq!(again.catalog.get("t").expect("the table").size(), 0);
+        assert_eq!(again.catalog.get("t").expect("the table").local().expect("a replica").size(), 0);
     } else {
         again.check().await;
     }

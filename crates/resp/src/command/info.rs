@@ -290,7 +290,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
             // Redis Cluster clients add up the counts of all nodes.
             Some(remote) if !lines.1 => remote.recent_info(),
             _ if host.catalog.directory().remote_group(&table.name()).is_some() => continue,
-            _ => table.info(),
+            _ => table.recent_info(),
         };
         if info.size > 0 {
             let facts = format_args!("keys={},expires={},avg_ttl=0", info.size, info.expiring);
@@ -301,7 +301,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
     for (number, of) in &host.catalog.directory().all_partitioned() {
         let here = of.names().iter().filter_map(|name| host.catalog.directory().partition_here(name));
         let (keys, expiring) = here
-            .map(|table| table.info())
+            .filter_map(|table| Some(table.here()?.info()))
             .fold((0, 0), |(keys, expiring), info| (keys + info.size, expiring + info.expiring));
         if keys > 0 {
             lines.put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl=0"));
@@ -315,7 +315,7 @@ fn tables(host: &Host, lines: &mut Lines) {
     let user_tables = host.catalog.directory().user_tables();
     let shown = user_tables.iter().filter(|table| !table.is_database());
     for (number, table) in shown.enumerate() {
-        let info = table.info();
+        let info = table.recent_info();
         // A schema allows only letters, digits and `_ . : -` in the name, so it needs no escape.
         let facts = format_args!(
             "name={},records={},bytes={},expires={},subscribers={}",

@@ -133,8 +133,10 @@ impl<'a> Plan<'a> {
     ) -> Self {
         let table = context.database.id();
         let ops: Vec<TableOp<'a>> = ops.into_iter().map(|op| TableOp { table, op }).collect();
-        if ops.len() > 1 {
-            context.database.prefetch(ops.iter().filter_map(|op| op.op.key()));
+        if ops.len() > 1
+            && let Some(rows) = context.database.here()
+        {
+            rows.prefetch(ops.iter().filter_map(|op| op.op.key()));
         }
         Self::Many(Target::Database, ops, finish)
     }

@@ -64,11 +64,13 @@ impl Request {
             QueryKind::Search(Search::Range(range)) => {
                 range.limit.is_some_and(|limit| limit <= MAX_INLINE_RECORDS)
             }
-            QueryKind::Search(Search::Select(query)) => match self.table.plan(query) {
-                Access::Key(_) => true,
-                Access::Keys(keys) => keys.len() <= MAX_INLINE_RECORDS,
-                _ => false,
-            },
+            QueryKind::Search(Search::Select(query)) => {
+                match self.table.here().map(|rows| rows.plan(query)) {
+                    Some(Access::Key(_)) => true,
+                    Some(Access::Keys(keys)) => keys.len() <= MAX_INLINE_RECORDS,
+                    _ => false,
+                }
+            }
             QueryKind::Search(_) => false,
             QueryKind::Keys(walk) => walk.is_quick(&self.table),
         }

@@ -67,7 +67,7 @@ fn describe(table: &Table, conflict: &Conflict) -> Vec<(Reply, Reply)> {
         let lost = conflict.element.as_ref().or(conflict.value.as_ref());
         let lost = lost.map(|body| Row::bytes(1, None, &conflict.key, body));
         // A discarded delete has no record, so take the key from the record that is now stored.
-        let known = lost.clone().or_else(|| table.get(&conflict.key));
+        let known = lost.clone().or_else(|| table.here()?.get(&conflict.key).ok()?);
         // The error replaces only this value, so that the other conflicts are still listed.
         let record = |row: Row| match record::row_json(table, &row) {
             Ok(json) => Reply::Bulk(json),

@@ -425,7 +425,7 @@ fn describe_copies(holders: Option<Holders>) -> [(Reply, Reply); 3] {
 
 fn describe(table: &Table, placement: &Placement) -> Vec<(Reply, Reply)> {
     let schema = table.schema();
-    let info = table.info();
+    let info = table.recent_info();
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let optional = |bound: Option<u64>| bound.map_or(Reply::Null, number);
     let indexes = |only_unique: bool| {

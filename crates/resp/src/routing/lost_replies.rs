@@ -56,7 +56,7 @@ pub(super) async fn serve(call: &CommandCall, table: &Table, selected: &Arc<Tabl
         return Answer::refused(&cause);
     }
     let rebuilt = call.commands.split_first().and_then(|(request, commands)| {
-        let receipt = table.receipt(postcard::from_bytes(arg(request.as_args(), 1)).ok()?)?;
+        let receipt = table.here()?.receipt(postcard::from_bytes(arg(request.as_args(), 1)).ok()?)?;
         rebuild_reply(&call.caller.host, selected, commands, receipt)
     });
     match rebuilt {

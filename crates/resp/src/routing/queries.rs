@@ -54,10 +54,11 @@ impl CrossGroupRows {
 
 /// Runs a [`KEY_QUERY`] on this node's replica of a database or partition.
 pub(super) async fn serve(caller: Caller, table: Arc<Table>, request: ArgsBuf) -> Answer {
-    let overlay = match table.overlay_of(request.as_args().get(1).unwrap_or_default()).await {
-        Ok(overlay) => overlay,
-        Err(cause) => return Answer::refused(&cause),
-    };
+    let overlay =
+        match async { table.local()?.overlay_of(request.as_args().get(1).unwrap_or_default()).await }.await {
+            Ok(overlay) => overlay,
+            Err(cause) => return Answer::refused(&cause),
+        };
     aside(move || {
         let args = request.as_args().skip(2);
         let Some(Run::Data(plan)) = find(args.name()).map(|command| command.run) else {

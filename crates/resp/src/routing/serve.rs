@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use futures_util::future::{Either, join_all};
+use futures_util::future::{BoxFuture, Either, join_all};
 use mnemon_table::router::Protocol;
-use mnemon_table::{Table, TableError, TableVersion};
+use mnemon_table::{LocalTable, Table, TableError};
 
 use super::call::CommandCall;
 use super::outbox::CALLS_MAX;
@@ -99,12 +98,12 @@ impl Host {
 
     /// This node's replica for each call, if it has one.
     fn admit_and_prefetch(&self, calls: &[(CommandCall, u32)]) -> Vec<Option<Arc<Table>>> {
-        let tables: Vec<_> =
-            calls.iter().map(|(call, group)| self.catalog.directory().admit(&call.to, *group)).collect();
+        let directory = self.catalog.directory();
+        let tables: Vec<_> = calls.iter().map(|(call, group)| directory.admit(&call.to, *group)).collect();
         if calls.len() > 1 && !self.catalog.has_long_commits() {
-            TableVersion::prefetch_across(calls.iter().zip(&tables).filter_map(|((call, _), table)| {
+            LocalTable::prefetch_across(calls.iter().zip(&tables).filter_map(|((call, _), table)| {
                 let table = table.as_ref().filter(|table| call.only_reads || table.answers_at_once())?;
-                Some((&***table, call.commands.first()?.as_args().get(1)?))
+                Some((table.here()?, call.commands.first()?.as_args().get(1)?))
             }));
         }
         tables

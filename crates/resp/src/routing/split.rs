@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use mnemon_table::router::Destination;
 use mnemon_table::schema::Consistency;
-use mnemon_table::{Catalog, DATABASES, Partitioned, TableError, database_number};
+use mnemon_table::{DATABASES, Directory, Partitioned, TableError, database_number};
 
 use super::call::CommandCall;
 use super::merge::{Merge, ScanPosition};
@@ -64,26 +64,22 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
             Ok(false) | Err(_) => {}
         }
     }
-    if let Some((name, of)) =
-        tables.iter().find_map(|name| Some((name, catalog.directory().partitions_of(name)?)))
-    {
+    let directory = catalog.directory();
+    if let Some((name, of)) = tables.iter().find_map(|name| Some((name, directory.partitions_of(name)?))) {
         if matches!(command.splitting, Splitting::Transfer | Splitting::TwoDatabases) {
             return Err(ready(TWO_DATABASES));
         }
         return splitter.on_all_partitions(name, &of);
     }
-    check_same_group(catalog, &tables).map_err(|cause| refused(&cause))?;
+    check_same_group(&directory, &tables).map_err(|cause| refused(&cause))?;
     let table = tables.into_iter().next().unwrap_or_else(|| format!("db{}", caller.database));
     Ok((vec![splitter.call(Destination::whole(table), args.to_buf())], Merge::One))
 }
 
 /// Checks that unpartitioned tables are all on this node, or all in one group on other nodes.
-fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(), TableError> {
+fn check_same_group(directory: &Directory, tables: &[String]) -> Result<(), TableError> {
     let Some((first, others)) = tables.split_first() else { return Ok(()) };
-    match others
-        .iter()
-        .find(|other| catalog.directory().remote_group(other) != catalog.directory().remote_group(first))
-    {
+    match others.iter().find(|other| directory.remote_group(other) != directory.remote_group(first)) {
         Some(other) => Err(TableError::CrossGroup(other.clone())),
         None => Ok(()),
     }

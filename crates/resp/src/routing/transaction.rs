@@ -108,9 +108,9 @@ pub(crate) fn destinations(
             false => Ok(used),
         };
     }
-    let mut used = Vec::new();
+    let (directory, mut used) = (catalog.directory(), Vec::new());
     for name in tables_to_reach(command, args, database) {
-        match catalog.directory().partitions_of(&name) {
+        match directory.partitions_of(&name) {
             None => used.push(Destination::whole(name)),
             // A transfer uses a second database, so it does not matter which of these partitions it needs.
             Some(of) if matches!(command.splitting, Splitting::Transfer | Splitting::Clear) => {

@@ -99,12 +99,13 @@ impl PendingCommit {
     fn load(&mut self, origin: &Table, key: &[u8]) -> Result<Option<&Row>, Answer> {
         let table = origin.id();
         if self.overlay.row(table, key).is_none() {
+            let origin = origin.local().map_err(|error| error_reply::from_table_error(&error))?;
             if self.swapped.iter().all(|(known, _)| *known != table) {
                 self.swapped.push((table, origin.swapped()));
             }
             // The log delays the validation until a prepared transaction is resolved.
             self.may_be_stale |= origin.is_locked_by_writer(Some(key));
-            // Fails if the table is loading, damaged or remote.
+
             let row = origin.row(key).map_err(|error| error_reply::from_table_error(&error))?;
             self.overlay.load(table, key, row);
         }
@@ -249,11 +250,17 @@ impl Executor<'_> {
         let origin = origin(self.catalog, &self.commit.overlay, table);
         let id = origin.id();
         origin.check_open().map_err(|error| error_reply::from_table_error(&error))?;
+        let size = |overlay| {
+            origin
+                .local()
+                .and_then(|rows| rows.size_with(overlay))
+                .map_err(|error| error_reply::from_table_error(&error))
+        };
         let outcome = match &op {
             Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
-            Op::Count => Ok(Outcome::Int(origin.size_with(&self.commit.overlay))),
+            Op::Count => Ok(Outcome::Int(size(&self.commit.overlay)?)),
             Op::Clear => {
-                let count = origin.size_with(&self.commit.overlay);
+                let count = size(&self.commit.overlay)?;
                 self.commit.overlay.clear(id);
                 Ok(Outcome::Int(count))
             }

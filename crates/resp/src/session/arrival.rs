@@ -94,7 +94,7 @@ impl Session {
         awaited: &Awaited,
     ) -> bool {
         let Run::Data(plan) = command.run else { return false };
-        replica.must_queue(awaited)
+        replica.here().is_some_and(|rows| rows.must_queue(awaited))
             && !matches!(plan(&context(&self.host, &self.database), args), Plan::Answered(_))
     }
 

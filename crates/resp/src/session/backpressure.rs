@@ -41,9 +41,9 @@ impl Session {
             Family::Transactions if command.name != "exec" => None,
             Family::Table => {
                 let name = std::str::from_utf8(args.get(1)?).ok()?;
-                Some(Box::pin(catalog.directory().replica(name).ok()?.after_long_commits()?))
+                Some(Box::pin(catalog.directory().replica(name).ok()?.here()?.after_long_commits()?))
             }
-            _ => Some(Box::pin(self.database.after_long_commits()?)),
+            _ => Some(Box::pin(self.database.here()?.after_long_commits()?)),
         }
     }
 

@@ -72,14 +72,14 @@ pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc
 /// Reads the row at each key. The reads are not atomic. Fails if rows have left this node or are loading, as they
 /// may be when a command is repeated.
 pub(super) fn rows_of(places: &[TableKey<'_>]) -> Result<Vec<Option<Row>>, TableError> {
-    places.iter().map(|(table, key)| table.try_get(key)).collect()
+    places.iter().map(|(table, key)| table.local()?.get(key)).collect()
 }
 
 /// The commit clock of the last `SWAPDB` of each database among these keys. Must be called before the rows
 /// are read.
 pub(super) fn swapped(places: &[TableKey<'_>]) -> Vec<(TableId, u64)> {
     let mut swapped: Vec<(TableId, u64)> = Vec::new();
-    for (table, _) in places {
+    for table in places.iter().filter_map(|(table, _)| table.here()) {
         if swapped.iter().all(|(known, _)| *known != table.id()) {
             swapped.push((table.id(), table.swapped()));
         }

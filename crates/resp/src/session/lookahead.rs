@@ -4,7 +4,7 @@
 //! the member of `ZADD`, or the first key of a script. It affects only performance.
 
 use mnemon_table::schema::Consistency;
-use mnemon_table::{Partitioned, TableVersion, slot};
+use mnemon_table::{LocalTable, Partitioned, slot};
 use smallvec::SmallVec;
 
 use super::Session;
@@ -31,10 +31,11 @@ impl Session {
         }
         if let Some(of) = self.host.catalog.partitioned(self.number) {
             self.prefetch_partitions(&of, pipeline);
-        } else if let Some(key) = common_key(pipeline) {
-            self.database.prefetch_fields(key, fields(pipeline, key));
-        } else {
-            self.database.prefetch(keys(pipeline));
+        } else if let Some(rows) = self.database.here() {
+            match common_key(pipeline) {
+                Some(key) => rows.prefetch_fields(key, fields(pipeline, key)),
+                None => rows.prefetch(keys(pipeline)),
+            }
         }
         COMMANDS
     }
@@ -50,16 +51,17 @@ impl Session {
     }
 
     fn prefetch_partitions(&self, of: &Partitioned, pipeline: &[u8]) {
-        let mut rows = SmallVec::<[_; COMMANDS as usize]>::new();
+        let (directory, mut rows) =
+            (self.host.catalog.directory(), SmallVec::<[_; COMMANDS as usize]>::new());
         // A command with a value is probably a write, which another thread applies to a strong partition.
         let is_eventual = of.partition_layout.consistency == Consistency::Eventual;
         for key in
             subjects(pipeline).filter(|next| is_eventual || next.field.is_none()).filter_map(|next| next.key)
         {
-            let replica = self.host.catalog.directory().partition_here(&of.names()[of.of_slot(slot(key))]);
+            let replica = directory.partition_here(&of.names()[of.of_slot(slot(key))]);
             rows.extend(replica.map(|replica| (replica, key)));
         }
-        TableVersion::prefetch_across(rows.iter().map(|(replica, key)| (&***replica, *key)));
+        LocalTable::prefetch_across(rows.iter().filter_map(|(replica, key)| Some((replica.here()?, *key))));
     }
 }
 

@@ -53,7 +53,7 @@ impl Session {
         key: &[u8],
         finish: impl FnOnce(&Table, Option<Row>) -> Answer,
     ) -> Execution {
-        Execution::Done(match self.database.try_get(key) {
+        Execution::Done(match self.database.local().and_then(|rows| rows.get(key)) {
             Ok(row) => {
                 self.lookups.note(row.is_some());
                 finish(&self.database, row)

@@ -42,7 +42,11 @@ impl Session {
                 self.read_row(&key, |database, row| finish(database, args, Ok(Outcome::Row(row))))
             }
             Plan::One(Target::Database, op, finish) => {
-                match self.database.submit_at(self.cached_clock.now_ms(&self.database), &op).applied() {
+                let result = match self.database.local() {
+                    Ok(rows) => rows.submit_at(self.cached_clock.now_ms(&self.database), &op).applied(),
+                    Err(error) => CommitResult::Ready(Err(error)),
+                };
+                match result {
                     CommitResult::Ready(Ok(outcome)) => {
                         Execution::Done(finish(&self.database, args, outcome))
                     }
@@ -51,7 +55,10 @@ impl Session {
             }
             Plan::Answered(answer) => Execution::Done(answer),
             Plan::One(Target::Table(table), op, finish) => {
-                let result = table.submit_prepared(epoch, self.cached_clock.now_ms(&table), &op);
+                let result = match table.local() {
+                    Ok(rows) => rows.submit_prepared(epoch, self.cached_clock.now_ms(&table), &op),
+                    Err(error) => CommitResult::Ready(Err(error)),
+                };
                 settle_one(table, args, result, finish)
             }
             Plan::Many(target, ops, finish) => {

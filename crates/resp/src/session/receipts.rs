@@ -60,7 +60,7 @@ impl Session {
         };
         let (version, now_ms): (&TableVersion, _) = (&table, self.cached_clock.now_ms(&table));
         let (id, given) = (version.id(), Precondition { request: Some(&call.id), ..Precondition::NONE });
-        Ok(match (id == call.table).then(|| version.submit_in_order(given, now_ms, &op)).flatten() {
+        Ok(match (id == call.table).then(|| version.here()?.submit_in_order(given, now_ms, &op)).flatten() {
             Some(Submitted::Pending(pending)) => settle_pending(table, args, pending, finish),
             Some(Submitted::Done(result)) => settle_one(table, args, CommitResult::Ready(result), finish),
             None => {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use mnemon_store::{CommitResult, Op, Outcome, Precondition};
-use mnemon_table::{Submitted, Table, epoch_checks};
+use mnemon_table::{LocalTable, Submitted, Table, epoch_checks};
 
 use super::settling::settle_pending;
 use super::{Execution, Session, blocking_timeout, context, settle_many, settle_one};
@@ -97,14 +97,14 @@ impl Session {
         }
         match plan {
             Plan::One(Target::Table(table), Op::Get { key }, finish) => {
-                Ok(Execution::Done(match table.row(&key) {
+                Ok(Execution::Done(match table.local().and_then(|rows| rows.row(&key)) {
                     Ok(row) => finish(&table, args, Ok(Outcome::Row(row))),
                     Err(error) => error_reply::from_table_error(&error),
                 }))
             }
             Plan::One(target, Op::Count, finish) => {
                 let table = self.table_ref(&target);
-                Ok(Execution::Done(match table.try_size() {
+                Ok(Execution::Done(match table.local().and_then(LocalTable::try_size) {
                     Ok(size) => {
                         finish(table, args, Ok(Outcome::Int(i64::try_from(size).unwrap_or(i64::MAX))))
                     }
@@ -132,7 +132,11 @@ impl Session {
                     Target::Table(table) => table,
                 };
                 let now_ms = self.cached_clock.now_ms(table);
-                match table.submit_in_order(Precondition::of_epoch(epoch), now_ms, &op) {
+                let submitted = match table.local() {
+                    Ok(rows) => rows.submit_in_order(Precondition::of_epoch(epoch), now_ms, &op),
+                    Err(error) => Some(Submitted::Done(Err(error))),
+                };
+                match submitted {
                     Some(Submitted::Pending(pending)) => {
                         settle_pending(self.table_of(target), args, pending, finish)
                     }

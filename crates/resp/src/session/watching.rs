@@ -70,10 +70,9 @@ impl Watches {
 
     /// Whether a key that was absent has existed since it was watched.
     pub(super) fn absent_key_was_created(&self, host: &Host) -> bool {
-        let created = self
-            .keys
-            .iter()
-            .find(|((_, key), watch)| watch.version == 0 && watch.table.may_have_been(key, watch.clock));
+        let created = self.keys.iter().find(|((_, key), watch)| {
+            watch.version == 0 && watch.table.here().is_none_or(|rows| rows.may_have_been(key, watch.clock))
+        });
         created
             .inspect(|((table, key), _)| host.catalog.diagnostics.record_conflict(*table, Some(key)))
             .is_some()
@@ -104,8 +103,11 @@ impl Session {
     fn watch_of(&mut self, key: &[u8]) -> &mut Watch {
         self.watches.keys.entry((self.database.id(), key.into())).or_insert_with(|| {
             let table = self.database.clone();
-            let (clock, swapped) = (table.clock(), table.swapped());
-            let version = table.get(key).map_or(0, |row| row.read_version());
+            // Without a replica the key counts as created, which aborts the transaction.
+            let (clock, swapped, row) = table
+                .here()
+                .map_or((0, 0, None), |rows| (rows.clock(), rows.swapped(), rows.get(key).ok().flatten()));
+            let version = row.map_or(0, |row| row.read_version());
             Watch { table, version, swapped, clock }
         })
     }

@@ -221,10 +221,12 @@ impl Admin {
         let define = SchemaChange::Define { table: table.id(), definition: definition(&schema)? };
         let mut enforced = None;
         let in_force = || enforced = Some(self.enforce(table, schema));
-        self.change(&**table.local_replica()?, &define, in_force).await.map_err(|refused| match refused {
-            TableError::Store(refused) => table.explain(refused),
-            other => other,
-        })?;
+        self.change(&**table.local()?.replica(), &define, in_force).await.map_err(
+            |refused| match refused {
+                TableError::Store(refused) => table.explain(refused),
+                other => other,
+            },
+        )?;
         let Some(enforced) = enforced else { return Ok(()) };
         enforced.await.map_err(|refused| table.explain(refused).after_partial("the new schema was committed"))
     }
@@ -256,8 +258,8 @@ impl Admin {
         index: &IndexId,
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
-        job.enter("indexing", table.size() as u64);
-        let (replica, id, job) = (table.local_replica()?.clone(), table.id(), job.clone());
+        job.enter("indexing", table.local()?.size() as u64);
+        let (replica, id, job) = (table.local()?.replica().clone(), table.id(), job.clone());
         let index = index.clone();
         let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, index, &job)).await;
         match built {
@@ -273,9 +275,9 @@ impl Admin {
     /// but it stays unused.
     pub(crate) async fn drop_index(&self, table: &TableVersion, index: &IndexId) -> Result<(), TableError> {
         let del = SchemaChange::DelIndex { table: table.id(), index: index.clone() };
-        match table.local_replica()?.change_schema(&del).await {
+        match table.local()?.replica().change_schema(&del).await {
             Err(StoreError::DiscFull(_) | StoreError::Disc(_)) => {
-                Ok(table.store().del_index(table.copy(), index)?)
+                Ok(table.store().del_index(table.local()?.copy(), index)?)
             }
             answer => Ok(answer?),
         }

@@ -6,7 +6,7 @@ use mnemon_store::Synced;
 
 use super::Catalog;
 use crate::error::TableError;
-use crate::table_version::TableVersion;
+use crate::local::LocalTable;
 
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -71,13 +71,13 @@ impl Catalog {
     }
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Returns a future that waits for the long commits (thousands of operations) that have locked this
     /// table, or `None` if there are none. A caller that accesses rows without awaiting it blocks its thread
     /// instead.
     #[must_use]
     pub fn after_long_commits(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let copy = self.shared_copy();
+        let copy = self.copy();
         copy.is_held().then(|| {
             let copy = copy.clone();
             poll_while(move || copy.is_held())

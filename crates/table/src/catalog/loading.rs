@@ -72,7 +72,7 @@ impl Catalog {
             return Vec::new();
         }
         let loading = |table: Arc<Table>| {
-            let progress = table.copy().load_progress()?;
+            let progress = table.here()?.copy().load_progress()?;
             Some(TableLoading { table: table.name(), progress })
         };
         self.directory().tables().into_iter().filter_map(loading).collect()
@@ -185,7 +185,7 @@ impl Catalog {
         waited.unwrap_or_else(|_late| {
             tables
                 .iter()
-                .find(|table| table.copy().is_loading())
+                .find(|table| table.is_loading())
                 .map_or(Ok(()), |table| Err(table.unavailable_error()))
         })
     }
@@ -193,7 +193,7 @@ impl Catalog {
     async fn loaded(&self, tables: &[Arc<Table>]) -> Result<(), TableError> {
         let mut changes = self.loads.changes.subscribe();
         for table in tables {
-            while table.copy().is_loading() {
+            while table.is_loading() {
                 if let Some(cause) = self.load_failure() {
                     return Err(TableError::NotLoaded { table: table.name(), cause: cause.to_owned() });
                 }
@@ -220,33 +220,6 @@ impl TableVersion {
                 _ => return Err(TableError::Loading { table: self.name(), percent: 0 }),
             }
         }
-    }
-
-    /// Checks that the records are accessible.
-    ///
-    /// # Errors
-    /// `Loading`, `Damaged`.
-    pub fn check_open(&self) -> Result<(), TableError> {
-        if self.copy().is_open() { Ok(()) } else { Err(self.unavailable_error()) }
-    }
-
-    /// Describes the damage, including the file, if the table is damaged.
-    #[must_use]
-    pub fn damage(&self) -> Option<String> {
-        self.copy().damage()
-    }
-
-    /// The error for a table that is loading or damaged.
-    #[cold]
-    pub(crate) fn unavailable_error(&self) -> TableError {
-        if let Some(cause) = self.damage() {
-            return TableError::Damaged { table: self.name(), cause };
-        }
-        if self.copy().is_gone() {
-            return TableError::Transforming(self.name());
-        }
-        let percent = self.copy().load_progress().map_or(99, LoadProgress::percent);
-        TableError::Loading { table: self.name(), percent }
     }
 }
 

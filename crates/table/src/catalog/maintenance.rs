@@ -10,7 +10,7 @@ use mnemon_derive::ThreadSafe;
 use mnemon_store::{ClockEvent, RetiredRows, Store};
 
 use crate::directory::{LocalGroup, SharedDirectory};
-use crate::table::Table;
+use crate::local::LocalTable;
 use memory_limit::MemoryLimit;
 
 /// The maximum interval between expiry checks. It is needed because a group's clock may be adjusted.
@@ -75,7 +75,7 @@ impl Maintenance {
             return 0;
         }
         let (mut expired, mut left_ms) = (0, u64::MAX);
-        self.directory.load().handles().for_each(|table| {
+        self.directory.load().replicas().for_each(|table| {
             let own_ms = table.next_removal_in();
             if own_ms == 0 && table.copy().is_open() {
                 expired += table.expire(256);
@@ -92,7 +92,7 @@ impl Maintenance {
         if !self.store().has_subscribed() {
             return;
         }
-        self.directory.load().handles().for_each(|table| {
+        self.directory.load().replicas().for_each(|table| {
             if table.copy().is_subscribed() && table.copy().is_open() {
                 table.prune_subscribers();
             }
@@ -148,9 +148,9 @@ impl Maintenance {
     /// Counts the shards in a store's tables that have expired rows.
     fn count_due(&self, store: &Store) -> usize {
         let now_ms = store.now_ms();
-        let tables =
-            self.directory.load().tables().into_iter().filter(|table| std::ptr::eq(table.store(), store));
-        let due = |table: Arc<Table>| {
+        let directory = self.directory.load();
+        let tables = directory.replicas().filter(|table| std::ptr::eq(table.store(), store));
+        let due = |table: &LocalTable| {
             let copy = table.copy();
             (0..copy.shard_count()).filter(|shard| !copy.due(*shard, now_ms, 1).is_empty()).count()
         };

@@ -11,7 +11,7 @@ impl Catalog {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let mut bytes = 0;
-        self.directory.load().handles().for_each(|table| bytes += table.copy().recent_memory() as u64);
+        self.directory.load().replicas().for_each(|table| bytes += table.copy().recent_memory() as u64);
         bytes
     }
 
@@ -31,7 +31,7 @@ impl Catalog {
     #[must_use]
     pub fn write_locked_tables(&self) -> Vec<String> {
         let mut names = Vec::new();
-        self.directory.load().handles().for_each(|table| {
+        self.directory.load().replicas().for_each(|table| {
             if table.is_write_locked() && table.copy().is_open() {
                 names.push(table.name());
             }

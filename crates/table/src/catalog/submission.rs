@@ -148,7 +148,9 @@ impl Catalog {
         let written = self.keys_written_in_bounded_tables(replica.store(), commit);
         CommitResult::Later(Box::pin(async move {
             let answer = answer.await;
-            written.iter().for_each(|(table, key)| table.evict_if_over_limit(key.as_deref()));
+            for (table, key) in &written {
+                table.here().inspect(|rows| rows.evict_if_over_limit(key.as_deref()));
+            }
             answer
         }))
     }
@@ -205,10 +207,7 @@ impl Catalog {
     fn evict_if_over_limit(&self, commit: &Commit<'_>) {
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             let over = self.store().copy(op.table).is_ok_and(|copy| copy.is_over_bounds());
-            if over
-                && let Some(table) =
-                    self.directory().tables().into_iter().find(|table| table.id() == op.table)
-            {
+            if over && let Some(table) = self.directory().replicas().find(|table| table.id() == op.table) {
                 table.evict_if_over_limit(op.op.key());
             }
         }

@@ -9,9 +9,10 @@ use tokio::time::Instant;
 
 use crate::catalog::Catalog;
 use crate::directory::{partition_number, table_of_partition};
+use crate::local::LocalTable;
+use crate::local::view::{CurrentView, Span, View as _, Walk};
 use crate::object::objects;
 use crate::table::Table;
-use crate::view::{CurrentView, Span, View as _, Walk};
 
 /// Longer keys are truncated.
 pub(super) const BYTES_MAX: usize = 256;
@@ -55,7 +56,7 @@ pub fn key_text(key: TermRef<'_>) -> String {
     if bytes.len() > BYTES_MAX { text + "…" } else { text }
 }
 
-impl Table {
+impl LocalTable {
     /// Encoded keys cannot be decoded, so the key of a record is taken from its row.
     fn report_key(&self, key: Option<&[u8]>, row: Option<&Row>, amount: u64) -> KeyReport {
         let key = match key {
@@ -109,7 +110,7 @@ impl Catalog {
     pub fn contended_keys(&self, limit: usize) -> Vec<KeyReport> {
         let (top, tables) = (self.diagnostics.conflicts.top(limit, 1), self.replicas_here());
         let report = |((id, key), count): ((_, Option<Box<[u8]>>), _)| {
-            let table = tables.iter().find(|table| table.id() == id)?;
+            let table = tables.iter().find(|table| table.id() == id)?.here()?;
             let row = key.as_ref().and_then(|key| table.copy().read_including_expired(key).ok()?);
             Some(table.report_key(key.as_deref(), row.as_ref(), count))
         };
@@ -119,8 +120,8 @@ impl Catalog {
     /// Scans this node's replicas for the `limit` largest rows of each. Blocks for up to about `within`.
     #[must_use]
     pub fn big_keys(&self, limit: usize, within: Duration) -> BigKeys {
-        let (mut tables, until, mut found) =
-            (self.replicas_here(), Instant::now() + within, BigKeys::default());
+        let (handles, until, mut found) = (self.replicas_here(), Instant::now() + within, BigKeys::default());
+        let mut tables = Vec::from_iter(handles.iter().filter_map(|table| table.here()));
         // Small tables leave the rest of their share of the time to the large ones.
         tables.sort_by_cached_key(|table| std::cmp::Reverse(table.size()));
         while let Some(table) = tables.pop() {

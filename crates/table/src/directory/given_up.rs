@@ -19,24 +19,22 @@ impl LocalGroup {
     /// cannot be read, reports it as occupied instead. Clients of a closed database must wait, because this
     /// node cannot know when other nodes start to see rows in it.
     pub(crate) fn give_up_database(&self, own: &Arc<Table>) -> Result<(), Occupied> {
-        if own.is_shared() {
-            return Ok(());
-        }
+        let Some(rows) = own.here().filter(|_| !own.is_shared()) else { return Ok(()) };
         if *own.schema().placement() != Placement::Local {
-            own.copy().await_rows(true);
+            own.await_rows(true);
             return Ok(());
         }
-        if own.copy().needs_disc_load() || own.copy().damage().is_some() {
+        if rows.copy().needs_disc_load() || own.damage().is_some() {
             return Err(Occupied::Table);
         }
         // A local change completes before the call returns.
         drop(own.set_version(own.next_schema_version(), true));
-        let keys = own.size() as u64;
+        let keys = rows.size() as u64;
         if keys > 0 || self.mark_given_up(own, true).is_err() {
             drop(own.set_version(own.next_schema_version(), false));
             return Err(Occupied::Keys(keys));
         }
-        own.copy().await_rows(true);
+        own.await_rows(true);
         Ok(())
     }
 
@@ -45,7 +43,7 @@ impl LocalGroup {
         if let Err(cause) = self.mark_given_up(own, false) {
             tracing::error!(table = own.name(), %cause, "could not mark the table as local again; after a restart this node will wait for a replicated table of this name");
         }
-        own.copy().await_rows(false);
+        own.await_rows(false);
         drop(own.set_version(own.next_schema_version(), false));
     }
 
@@ -67,10 +65,10 @@ impl LocalGroup {
 
     /// Deletes the local rows of a database that is now replicated.
     pub(crate) fn clear_own(&self, own: &TableVersion) {
-        if own.id().is_shared() || own.copy().is_loading() || own.size() == 0 {
+        if own.id().is_shared() || own.is_loading() || own.here().is_none_or(|rows| rows.size() == 0) {
             return;
         }
-        let check = Check::Schema { table: own.id(), version: own.copy().schema_version() };
+        let check = Check::Schema { table: own.id(), version: own.schema_version() };
         let ops = vec![TableOp { table: own.id(), op: Op::Clear }];
         let commit = Commit { time_ms: self.store().now_ms(), checks: vec![check], ops, with_before: false };
         if let Some(Err(cause)) = self.replica.commit(&commit).ready() {
@@ -87,6 +85,6 @@ impl TableVersion {
 
     /// Whether this local table is closed, and still has rows.
     pub(crate) fn has_replaced_rows(&self) -> bool {
-        !self.id().is_shared() && self.copy().is_loading() && self.size() > 0
+        !self.id().is_shared() && self.is_loading() && self.here().is_some_and(|rows| rows.size() > 0)
     }
 }

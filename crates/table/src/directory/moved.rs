@@ -57,8 +57,8 @@ impl MovedTables {
         for table in &retired {
             if table.first_version().is_numbered() && !table.first_version().id().is_shared() {
                 directory.local.clear_own(table.first_version())
-            } else {
-                table.first_version().shared_copy().retire(&mut rows)
+            } else if let Some(old) = table.first_version().here() {
+                old.copy().retire(&mut rows)
             }
         }
         rows

@@ -176,11 +176,11 @@ impl Directory {
         time: Arc<dyn Replica>,
     ) -> Arc<Table> {
         let own = self.local.database(number);
-        let (schema, copy) = (
+        let (schema, stored) = (
             Schema::clone(&if partitions.is_some() { own } else { own.first_version() }.schema()),
-            own.first_version().shared_copy().clone(),
+            own.first_version().stored.shared(),
         );
-        Table::remote(Remote::new(PARTITIONS, partitions), schema, (copy, time), self.local.shared(), None)
+        Table::remote(Remote::new(PARTITIONS, partitions), schema, (stored, time), self.local.shared(), None)
     }
 }
 

@@ -7,11 +7,11 @@ use mnemon_store::Lease;
 use mnemon_term::{Record, RecordRef, Term};
 
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::object::Object;
 use crate::prepared::Prepared;
 use crate::router::remote::{RemoteSession, Reply, Request};
 use crate::table::Table;
-use crate::table_version::TableVersion;
 
 /// How long a replica keeps a lease for another node. The record of a slower load is not cached.
 const IDLE_LIMIT: Duration = Duration::from_secs(600);
@@ -28,9 +28,9 @@ impl KeyLease {
     pub(crate) async fn take(table: &Table, key: &Term) -> Result<Result<Self, Object>, TableError> {
         // The caller's read may have been served by another replica.
         let version = table.caught_up_version().await?;
-        if !version.is_remote() {
-            version.await_writers(Some(key)).await?;
-            return Ok(version.lease_if_absent(key)?.map(Self::Here));
+        if let Some(rows) = version.here() {
+            rows.await_writers(Some(key)).await?;
+            return Ok(rows.lease_if_absent(key)?.map(Self::Here));
         }
         let schema = Arc::clone(&version.schema());
         match version.route(Request::TakeLease(key.clone()), schema).await? {
@@ -44,7 +44,7 @@ impl KeyLease {
     /// Whether the key is unchanged since the lease was taken.
     pub(super) async fn holds(&self, table: &Table) -> bool {
         match self {
-            Self::Here(lease) => Arc::ptr_eq(lease.copy(), table.shared_copy()) && lease.holds(),
+            Self::Here(lease) => table.has_rows_in(lease.copy()) && lease.holds(),
             Self::Remote(session) => {
                 matches!(
                     session.ask(Request::CheckLease { session: session.id }).await,
@@ -63,9 +63,12 @@ impl KeyLease {
         ttl_ms: Option<u64>,
     ) -> Result<bool, TableError> {
         match self {
-            Self::Here(lease) => table.fill_if_leased(lease, record.as_ref(), ttl_ms).await,
+            Self::Here(lease) => match table.here() {
+                Some(rows) => rows.fill_if_leased(lease, record.as_ref(), ttl_ms).await,
+                None => Ok(false),
+            },
             Self::Remote(session) => {
-                table.copy().check_epoch(record.schema_epoch).map_err(|refused| table.explain(refused))?;
+                table.check_epoch(record.schema_epoch).map_err(|refused| table.explain(refused))?;
                 let request = Request::Fill { session: session.id, record: record.value.clone(), ttl_ms };
                 Ok(matches!(session.ask(request).await?, Reply::Flag(true)))
             }
@@ -73,9 +76,9 @@ impl KeyLease {
     }
 }
 
-impl TableVersion {
+impl LocalTable {
     fn lease_if_absent(&self, key: &Term) -> Result<Result<Lease, Object>, TableError> {
-        let lease = self.shared_copy().lease(&self.key(key));
+        let lease = self.copy().lease(&self.key(key));
         Ok(self.dirty_read(key)?.map_or(Ok(lease), Err))
     }
 

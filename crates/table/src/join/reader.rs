@@ -11,12 +11,12 @@ use super::memory::{Memory, OVERHEAD_BYTES, record_bytes};
 use super::plan::{Place, Source};
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::LocalRef;
 use crate::object::{Object, first_object, objects};
 use crate::query::{Comparison, MAX_SPANS, Query, Test};
 use crate::record_scan::RecordScan;
 use crate::router::row_stream::SNAPSHOT_TTL_MS;
 use crate::schema::Schema;
-use crate::table::TableVersionRef;
 use crate::transaction::Transaction;
 
 /// A query compares each record with its list of keys, so long lists pay off only if they save round trips.
@@ -36,7 +36,7 @@ pub(super) struct Context {
 pub(super) enum Reader {
     /// The result of one query. Its remaining records count towards the memory limit.
     Selected(std::vec::IntoIter<Object>),
-    Local(TableVersionRef<'static>, Box<(Snapshot, Scan)>),
+    Local(LocalRef<'static>, Box<(Snapshot, Scan)>),
     Remote(Box<RecordScan>),
 }
 
@@ -51,12 +51,11 @@ impl Reader {
                 Err(_) => {}
             }
         }
-        let version = source.table.kept();
-        if version.is_remote() || version.has_left().await? {
+        let Some(rows) = source.table.caught_up_rows().await? else {
             return Ok(Self::Remote(Box::new(RecordScan::new(source.table.clone()))));
-        }
-        let snapshot = version.settled_snapshot(SNAPSHOT_TTL_MS).await?;
-        Ok(Self::Local(version, Box::new((snapshot, Scan::all()))))
+        };
+        let snapshot = rows.settled_snapshot(SNAPSHOT_TTL_MS).await?;
+        Ok(Self::Local(rows.kept(), Box::new((snapshot, Scan::all()))))
     }
 
     /// Returns the next records, which may be none, or `None` at the end.

@@ -1,11 +1,10 @@
 //! Reads and changes the time to live of one key.
 
 use mnemon_control::FormatLevel;
-use mnemon_store::{ExpireWhen, Op, Outcome};
 use mnemon_term::Term;
 
 use crate::error::TableError;
-use crate::router::remote::{Reply, Request};
+use crate::router::remote::Request;
 use crate::table_version::TableVersion;
 
 impl TableVersion {
@@ -54,18 +53,5 @@ impl TableVersion {
     /// Fails if a request could reach a node that is too old for it.
     pub(crate) async fn require_record_options(&self) -> Result<(), TableError> {
         if self.is_remote() { self.router.require_level(FormatLevel::RECORD_OPTIONS).await } else { Ok(()) }
-    }
-
-    /// Replies with a negative count if the key does not expire.
-    pub(crate) async fn time_to_live_here(&self, key: &Term) -> Result<Reply, TableError> {
-        self.row_barrier(Some(key)).await?;
-        let expires_at = self.row(&self.key(key))?.and_then(|row| row.expires_at());
-        Ok(expires_at.map_or(Reply::Count(-1), |at_ms| Reply::of_count(at_ms.saturating_sub(self.now_ms()))))
-    }
-
-    pub(crate) async fn expire_here(&self, key: &Term, ttl_ms: Option<u64>) -> Result<Reply, TableError> {
-        let at_ms = ttl_ms.map(|ttl_ms| self.now_ms().saturating_add(ttl_ms));
-        let op = Op::ExpireAt { key: self.key_bytes(key).into(), at_ms, when: ExpireWhen::Always };
-        Ok(Reply::Flag(matches!(self.perform(self.schema_epoch(), &op).await?, Outcome::Changed(true))))
     }
 }

@@ -6,59 +6,16 @@ use mnemon_store::{Cause, Expiry, Kind, Op, Outcome, When};
 use mnemon_term::{Record, RecordRef, Term};
 
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::prepared::Prepared;
 use crate::router::remote::{Reply, Request, Write};
 use crate::table_version::TableVersion;
 
-fn put_op<'r>(key: &'r [u8], record: RecordRef<'r>, expiry: Expiry, when: When) -> Op<'r> {
-    Op::Put { key: key.into(), body: record.as_bytes().into(), expiry, when, over_bytes_only: false }
-}
-
-pub(super) fn delete_op(key: &[u8]) -> Op<'_> {
+pub(crate) fn delete_op(key: &[u8]) -> Op<'_> {
     Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
 }
 
-fn delete_object_op<'r>(key: &'r [u8], record: RecordRef<'r>) -> Op<'r> {
-    Op::DeleteObject { key: key.into(), body: record.as_bytes().into() }
-}
-
 impl TableVersion {
-    /// Validates a record and writes it with `perform`, which is [`TableVersion::perform`] or `perform_now`.
-    #[inline]
-    pub(super) fn put<R>(
-        &self,
-        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
-        Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
-        expiry: Expiry,
-        when: When,
-    ) -> Result<R, TableError> {
-        // Read the schema epoch before validating the record, so that a schema change in between rejects the
-        // write.
-        let epoch = self.schema_epoch().min(schema_epoch);
-        Ok(perform(self, epoch, &put_op(&self.record_key(record)?, record, expiry, when)))
-    }
-
-    /// Validates a record and deletes the stored record equal to it.
-    pub(super) fn delete_record<R>(
-        &self,
-        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
-        Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
-    ) -> Result<R, TableError> {
-        let epoch = self.schema_epoch().min(schema_epoch);
-        Ok(perform(self, epoch, &delete_object_op(&self.record_key(record)?, record)))
-    }
-
-    pub(super) fn count<R>(
-        &self,
-        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
-        key: &Term,
-        Prepared { value: attribute, schema_epoch }: Prepared<u16>,
-        by: i64,
-    ) -> Result<R, TableError> {
-        let epoch = self.schema_epoch().min(schema_epoch);
-        Ok(perform(self, epoch, &self.counter_op(key, attribute, by)?))
-    }
-
     /// The record that a counter starts from: the key, zero in the counter, nil elsewhere. Appended attributes have
     /// their defaults, as in a record that was created before they were appended.
     pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
@@ -142,14 +99,14 @@ impl TableVersion {
         when: When,
     ) -> Result<bool, TableError> {
         let request = || put_request(record.value, ttl_ms, when);
-        if self.is_remote() {
+        let Some(rows) = self.here() else {
             let request = request()?;
             if matches!(request, Request::Write(Write::PutIf { .. })) {
                 self.require_record_options().await?;
             }
             return self.ask_prepared(Prepared::new(record.schema_epoch, request)).await?.flag();
-        }
-        let written = stored(self.put(Self::perform, record, self.expiry(ttl_ms), when)?.await);
+        };
+        let written = stored(rows.put(LocalTable::perform, record, self.expiry(ttl_ms), when)?.await);
         // A node of an older level could not decode the request that follows a move.
         if written.is_ok() || when != When::Always && ttl_ms.is_some() && !self.can_check_fields() {
             return written;
@@ -174,7 +131,7 @@ impl TableVersion {
     }
 
     #[inline]
-    fn expiry(&self, ttl_ms: Option<u64>) -> Expiry {
+    pub(crate) fn expiry(&self, ttl_ms: Option<u64>) -> Expiry {
         ttl_ms.map_or_else(|| self.default_expiry(), |ttl_ms| self.expiry_in(ttl_ms))
     }
 
@@ -183,10 +140,10 @@ impl TableVersion {
     /// # Errors
     /// `ReadOnly`, `NoTable`.
     pub async fn delete(&self, key: &Term) -> Result<bool, TableError> {
-        if self.is_remote() {
+        let Some(rows) = self.here() else {
             return self.ask(Request::Write(Write::Delete(key.clone()))).await?.flag();
-        }
-        let deleted = removed(self.perform(self.schema_epoch(), &delete_op(&self.key(key))).await);
+        };
+        let deleted = removed(rows.perform(self.schema_epoch(), &delete_op(&self.key(key))).await);
         self.follow(deleted, || Ok(Request::Write(Write::Delete(key.clone()))), Reply::flag).await
     }
 
@@ -200,10 +157,10 @@ impl TableVersion {
     ) -> Result<bool, TableError> {
         let record = record.into();
         let request = || Ok(Request::Write(Write::DeleteObject(record.value.to_record()?)));
-        if self.is_remote() {
+        let Some(rows) = self.here() else {
             return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
-        }
-        let deleted = removed(self.delete_record(Self::perform, record)?.await);
+        };
+        let deleted = removed(rows.delete_record(LocalTable::perform, record)?.await);
         self.follow(deleted, request, Reply::flag).await
     }
 
@@ -222,10 +179,10 @@ impl TableVersion {
         let attribute = attribute.into();
         let request =
             || Ok(Request::Write(Write::Count { key: key.clone(), attribute: attribute.value, by }));
-        if self.is_remote() {
+        let Some(rows) = self.here() else {
             return self.ask_prepared(Prepared::new(attribute.schema_epoch, request()?)).await?.count();
-        }
-        let sum = counted(self.count(Self::perform, key, attribute, by)?.await);
+        };
+        let sum = counted(rows.count(LocalTable::perform, key, attribute, by)?.await);
         self.follow(sum, request, Reply::count).await
     }
 
@@ -236,40 +193,12 @@ impl TableVersion {
     pub async fn clear(&self) -> Result<u64, TableError> {
         let cleared = if let Some(catalog) = self.cross_group_catalog() {
             catalog.clear_partitions(self.owner()).await
-        } else if self.is_remote() {
-            self.ask(Request::Clear).await?.count()
+        } else if let Some(rows) = self.here() {
+            self.follow(rows.clear_here().await, || Ok(Request::Clear), Reply::count).await
         } else {
-            self.follow(self.clear_here().await, || Ok(Request::Clear), Reply::count).await
+            self.ask(Request::Clear).await?.count()
         };
         cleared.map(|count| u64::try_from(count).unwrap_or(0))
-    }
-
-    /// Clears this node's replica.
-    pub(crate) async fn clear_here(&self) -> Result<i64, TableError> {
-        counted(self.perform(self.schema_epoch(), &Op::Clear).await)
-    }
-
-    /// Applies a write from the router to this node's replica. It was prepared in schema epoch `epoch`.
-    pub(crate) async fn write_here(&self, write: &Write, epoch: u64) -> Result<Reply, TableError> {
-        let (record, expiry, when) = match write {
-            Write::Put { record, ttl_ms } => (record, self.expiry(*ttl_ms), When::Always),
-            Write::PutIf { record, ttl_ms, when } => (record, self.expiry(*ttl_ms), *when),
-            Write::InsertNew(record) => (record, self.default_expiry(), When::Absent),
-            Write::Delete(key) => {
-                return removed(self.perform(self.schema_epoch(), &delete_op(&self.key(key))).await)
-                    .map(Reply::Flag);
-            }
-            Write::DeleteObject(record) => {
-                let record = Prepared::new(epoch, record.as_ref());
-                return removed(self.delete_record(Self::perform, record)?.await).map(Reply::Flag);
-            }
-            Write::Count { key, attribute, by } => {
-                let attribute = Prepared::new(epoch, *attribute);
-                return counted(self.count(Self::perform, key, attribute, *by)?.await).map(Reply::Count);
-            }
-        };
-        stored(self.put(Self::perform, Prepared::new(epoch, record.as_ref()), expiry, when)?.await)
-            .map(Reply::Flag)
     }
 }
 
@@ -283,14 +212,14 @@ fn put_request(record: RecordRef<'_>, ttl_ms: Option<u64>, when: When) -> Result
     }))
 }
 
-pub(super) fn stored(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
+pub(crate) fn stored(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
     outcome.map(|outcome| matches!(outcome, Outcome::Put { stored: true, .. }))
 }
 
-pub(super) fn removed(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
+pub(crate) fn removed(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
     outcome.map(|outcome| matches!(outcome, Outcome::Removed(Some(_)) | Outcome::Changed(true)))
 }
 
-pub(super) fn counted(outcome: Result<Outcome, TableError>) -> Result<i64, TableError> {
+pub(crate) fn counted(outcome: Result<Outcome, TableError>) -> Result<i64, TableError> {
     outcome.map(|outcome| if let Outcome::Int(sum) = outcome { sum } else { 0 })
 }

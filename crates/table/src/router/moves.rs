@@ -16,6 +16,7 @@ use super::{Outcome, Rejected};
 use crate::catalog::Catalog;
 use crate::directory::{MAIN, parent_of};
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -103,7 +104,8 @@ impl Table {
     pub async fn caught_up_version(&self) -> Result<&TableVersion, TableError> {
         loop {
             let version: &TableVersion = self;
-            if !version.has_left().await? {
+            version.caught_up().await?;
+            if !version.has_left() {
                 return Ok(version);
             }
         }
@@ -134,23 +136,31 @@ impl TableVersion {
         !std::ptr::eq::<Self>(&**self.owner(), self)
     }
 
-    /// Waits until this node's replica has caught up with its group, then returns whether the table is
-    /// replicated and has moved.
+    /// Returns this node's replica once it has caught up with its group. `None` if there is none, or if the rows of a
+    /// replicated table have moved.
     ///
     /// # Errors
     /// Same as `caught_up`.
     #[inline]
-    pub(crate) async fn has_left(&self) -> Result<bool, TableError> {
+    pub(crate) async fn caught_up_rows(&self) -> Result<Option<&LocalTable>, TableError> {
+        let Some(rows) = self.here() else { return Ok(None) };
         self.caught_up().await?;
-        Ok(self.needs_barrier() && self.has_gone_on())
+        Ok((!self.has_left()).then_some(rows))
     }
 
-    /// Like `has_left`, before a read of a key or, without one, of any key. Also waits for its prepared writers.
+    /// Like `caught_up_rows`, before a read of a key or, without one, of any key. Also waits for its prepared writers.
     #[inline]
-    pub(crate) async fn has_left_before_read(&self, key: Option<&Term>) -> Result<bool, TableError> {
+    pub(crate) async fn settled_rows(&self, key: Option<&Term>) -> Result<Option<&LocalTable>, TableError> {
+        let Some(rows) = self.here() else { return Ok(None) };
         self.caught_up().await?;
         self.await_writers(key).await?;
-        Ok(self.needs_barrier() && self.has_gone_on())
+        Ok((!self.has_left()).then_some(rows))
+    }
+
+    /// Whether other nodes may write to a newer version.
+    #[inline]
+    pub(super) fn has_left(&self) -> bool {
+        self.needs_barrier() && self.has_gone_on()
     }
 
     /// Returns `answer`, unless a move rejected the operation, in which case the router retries it.
@@ -183,11 +193,6 @@ impl TableVersion {
 }
 
 impl TableVersion {
-    /// Whether the store still has these rows under this version's ID.
-    pub(crate) fn is_in_store(&self) -> bool {
-        self.store().copy(self.id()).is_ok_and(|copy| Arc::ptr_eq(&copy, self.shared_copy()))
-    }
-
     /// Read barrier: waits until this node's replica has every write acknowledged on any node before the
     /// call. Returns immediately for a local or remote table.
     ///
@@ -225,7 +230,7 @@ impl TableVersion {
     /// knows for certain; the table's own group sees only the write lock that starts a move.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
-        self.copy().is_write_locked() && self.id().slot().is_some_and(|group| group != MAIN)
+        self.is_write_locked() && self.id().slot().is_some_and(|group| group != MAIN)
     }
 
     /// Like `caught_up`, but completes synchronously if no other node has to be contacted.

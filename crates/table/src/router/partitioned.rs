@@ -18,8 +18,8 @@ use super::Destination;
 use super::remote::{Read, Reply, Request, Write};
 use crate::directory::{NOT_IN_PARTITIONS, Partitioned};
 use crate::error::TableError;
+use crate::local::reading::Step;
 use crate::query::{Planner, Route};
-use crate::reading::Step;
 use crate::table_version::TableVersion;
 use merge::Order;
 

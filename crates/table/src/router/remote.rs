@@ -1,7 +1,6 @@
 //! Operations on table handles whose rows are remote, partitioned or moving. They go through the router.
 //!
-//! Invariants: the handle of a remote table never looks up rows locally, so it cannot read an empty table. Each
-//! request carries its schema version, and a replica with a different version only replies with its own schema.
+//! Invariant: each request carries its schema version, and a replica with a different version only replies with its own schema.
 
 mod call;
 mod error;
@@ -12,19 +11,21 @@ mod sessions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mnemon_store::{Replica, TableReplica};
+use mnemon_store::Replica;
 use parking_lot::Mutex;
 
+use super::Destination;
 use super::partitioned::Merge;
-use super::{Destination, Router};
 use crate::boxed::Boxed;
+use crate::catalog::Catalog;
 use crate::directory::{NOT_IN_PARTITIONS, Partitioned, database_number};
 use crate::error::TableError;
+use crate::local::StoredTable;
 use crate::prepared::Prepared;
 use crate::schema::Schema;
 use crate::schema_history::first_version_of;
 use crate::table::{Shared, Table};
-use crate::table_version::TableVersion;
+use crate::table_version::{Backing, TableVersion};
 
 pub(crate) use call::{Holder, Node, TableCall};
 pub(crate) use error::Causes;
@@ -47,7 +48,12 @@ impl Remote {
     }
 
     /// The error for an operation that needs local rows.
-    pub(crate) fn no_copy(&self, router: &Router, table: String) -> TableError {
+    #[cold]
+    pub(crate) fn no_copy(&self, version: &TableVersion) -> TableError {
+        if version.is_dropped() {
+            return version.dropped_error();
+        }
+        let (router, table) = (&version.router, version.name());
         if self.partitions.is_some() {
             return TableError::Unsupported { table, cause: NOT_IN_PARTITIONS };
         }
@@ -114,7 +120,7 @@ impl TableVersion {
     #[cold]
     pub(crate) fn ask_prepared(&self, request: Prepared<Request>) -> Boxed<'_, Reply> {
         let _renewing = self.remote.as_ref().map(|remote| remote.renewing.lock());
-        match self.copy().check_epoch(request.schema_epoch) {
+        match self.check_epoch(request.schema_epoch) {
             Ok(()) => self.ask(request.value),
             Err(refused) => Box::pin(std::future::ready(Err(self.explain(refused)))),
         }
@@ -158,8 +164,13 @@ impl TableVersion {
             self.begin_layout_change_after(since, &schema);
             self.set_schema(schema);
             self.end_layout_change();
-            self.store().begin_schema_epoch(self.copy());
+            self.begin_schema_epoch();
         }
+    }
+
+    /// The catalog of a table in a cluster.
+    pub(crate) fn catalog(&self) -> Result<Arc<Catalog>, TableError> {
+        self.router.catalog().ok_or_else(|| mnemon_store::StoreError::Closed.into())
     }
 }
 
@@ -168,31 +179,27 @@ impl Table {
     pub(crate) fn remote(
         remote: Remote,
         schema: Schema,
-        (copy, replica): (Arc<TableReplica>, Arc<dyn Replica>),
+        (stored, replica): (StoredTable, Arc<dyn Replica>),
         shared: Shared,
         before: Option<&Arc<Self>>,
     ) -> Arc<Self> {
+        let epoch = remote.partitions.as_ref().map(|of| of.epoch);
+        let backing = Backing { stored, replica, remote: Some(remote) };
         Self::with_version(|table| {
-            let mut current = match before {
-                None => TableVersion::new(schema, copy, replica, shared, table),
-                Some(before) => {
-                    let mut current = TableVersion::after(before, schema.clone(), copy, replica, table);
-                    if let Some(of) = remote.partitions.as_ref().filter(|_| before.partitions().is_some()) {
-                        // Records of the old partitions may still be on their way to a caller.
-                        current.schema_history = before.schema_history.clone();
-                        if !before.schema().has_records_of(&schema)
-                            || before.schema().field_names() != schema.field_names()
-                        {
-                            current.begin_layout_change_after(first_version_of(of.epoch), &schema);
-                        }
-                    } else {
-                        current.schema_history = before.schema_history.elsewhere(schema);
-                    }
-                    current.take_over_from(before, 0);
-                    current
+            let Some(before) = before else { return TableVersion::new(schema, backing, shared, table) };
+            let mut current = TableVersion::after(before, schema.clone(), backing, table);
+            if let Some(epoch) = epoch.filter(|_| before.partitions().is_some()) {
+                // Records of the old partitions may still be on their way to a caller.
+                current.schema_history = before.schema_history.clone();
+                if !before.schema().has_records_of(&schema)
+                    || before.schema().field_names() != schema.field_names()
+                {
+                    current.begin_layout_change_after(first_version_of(epoch), &schema);
                 }
-            };
-            current.remote = Some(remote);
+            } else {
+                current.schema_history = before.schema_history.elsewhere(schema);
+            }
+            current.take_over_from(before, 0);
             current
         })
     }

@@ -18,8 +18,8 @@ use super::Destination;
 use super::remote::{RemoteSession, Reply, Request};
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Event, Subscription};
+use crate::local::LocalTable;
 use crate::table::Table;
-use crate::table_version::TableVersion;
 
 /// How long a replica waits for changes before it returns an empty batch.
 const WAIT: Duration = Duration::from_secs(5);
@@ -88,13 +88,13 @@ struct Reader {
     batch: u64,
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Subscribes to this replica on behalf of a subscriber's task.
     pub(crate) async fn open_subscription(&self, is_detailed: bool) -> Result<Reply, TableError> {
         self.read_barrier().await?;
         let detail = if is_detailed { Detail::Detailed } else { Detail::Simple };
         let moved = || TableError::Transforming(self.name());
-        let subscription = self.subscribe_here(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;
+        let subscription = self.subscribe(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;
         self.open_session(Mutex::new(Reader { subscription, batch: 0 }), IDLE_LIMIT).map(Reply::opened)
     }
 

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::Destination;
 use super::remote::{RemoteSession, Reply, Request};
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::table_version::TableVersion;
 
 const PAGE_BYTES: usize = 128 << 10;
@@ -66,12 +67,12 @@ pub(crate) struct Sender {
     has_ended_round: bool,
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Opens a stream of this replica, and replies with the clock at which it starts.
     pub(crate) async fn open_stream(&self, is_live: bool) -> Result<Reply, TableError> {
         self.read_barrier().await?;
         let (clock, source) = if is_live {
-            (self.store().clock(), Source::Live(self.shared_copy().track_changes()))
+            (self.store().clock(), Source::Live(self.copy().track_changes()))
         } else {
             let snapshot = self.settled_snapshot(SNAPSHOT_TTL_MS).await?;
             (snapshot.clock(), Source::Snapshot(Arc::new(snapshot)))
@@ -121,12 +122,12 @@ impl Sender {
     }
 
     /// Returns the next page, and whether it is the last. The page cannot be requested again.
-    pub(crate) fn take_page(&mut self, table: &TableVersion) -> Result<(Vec<u8>, bool), StoreError> {
+    pub(crate) fn take_page(&mut self, table: &LocalTable) -> Result<(Vec<u8>, bool), StoreError> {
         self.next_page(table)?;
         Ok((std::mem::take(&mut self.last_page), self.has_ended_round))
     }
 
-    fn next_page(&mut self, table: &TableVersion) -> Result<(), StoreError> {
+    fn next_page(&mut self, table: &LocalTable) -> Result<(), StoreError> {
         if let (true, Source::Live(tracker)) = (self.has_ended_round, &self.source) {
             self.changed = tracker.take();
         }
@@ -144,7 +145,7 @@ impl Sender {
         if let Source::Live(tracker) = &self.source { tracker.check() } else { Ok(()) }
     }
 
-    fn next_change(&mut self, table: &TableVersion) -> Result<Option<RowChange>, StoreError> {
+    fn next_change(&mut self, table: &LocalTable) -> Result<Option<RowChange>, StoreError> {
         let snapshot = if let Source::Snapshot(snapshot) = &self.source { Some(&**snapshot) } else { None };
         loop {
             if let Some(row) = self.scanned.next() {

@@ -19,8 +19,8 @@ use super::remote::RemoteAttempt;
 use super::retry_queues::ContestedRow;
 use super::serve::Mark;
 use crate::error::TableError;
-use crate::table_version::TableVersion;
-use crate::view::View as _;
+use crate::local::LocalTable;
+use crate::local::view::View as _;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -131,8 +131,8 @@ impl Attempt {
     }
 
     /// Adds the table's schema to the read set.
-    pub(crate) fn record_schema_read(&mut self, table: &TableVersion) -> Result<(), TableError> {
-        let version = table.copy().schema_version();
+    pub(crate) fn record_schema_read(&mut self, table: &LocalTable) -> Result<(), TableError> {
+        let version = table.schema_version();
         match self.schemas.iter().find(|noted| noted.table == table.id()) {
             Some(noted) if noted.version != version => Err(self.mark_conflict(table.id(), None)),
             Some(_) => Ok(()),
@@ -145,7 +145,7 @@ impl Attempt {
                 // Read the write-lock flag after the schema version. `Store::set_schema_version` locks the
                 // table before it sets the version, so this order cannot see the lock's version but miss the
                 // lock.
-                let (is_write_locked, lasting) = (table.copy().is_write_locked(), table.lasting_id());
+                let (is_write_locked, lasting) = (table.is_write_locked(), table.lasting_id());
                 self.schemas.push(ReadSchema { table: table.id(), version, lasting, is_write_locked });
                 if table.is_database() {
                     self.swapped.push((table.id(), table.copy().swapped()));
@@ -191,7 +191,7 @@ impl Attempt {
 
     pub(crate) fn write(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         key: &[u8],
         record: RecordRef<'_>,
         expires_at: Option<u64>,
@@ -207,7 +207,7 @@ impl Attempt {
         Ok(())
     }
 
-    pub(crate) fn delete(&mut self, table: &TableVersion, key: &[u8]) {
+    pub(crate) fn delete(&mut self, table: &LocalTable, key: &[u8]) {
         if table.kind() == Kind::Bag {
             self.change_bag(table.id(), delete_op(key));
         } else {
@@ -217,7 +217,7 @@ impl Attempt {
 
     pub(crate) fn delete_object(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         key: &[u8],
         record: RecordRef<'_>,
     ) -> Result<(), TableError> {
@@ -238,7 +238,7 @@ impl Attempt {
     }
 
     /// Returns the row under a key as the attempt sees it, and adds the key to the read set.
-    pub(crate) fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+    pub(crate) fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
         AttemptView { store: table.store(), attempt: self }.row(table, key)
     }
 

@@ -12,11 +12,11 @@ use std::ops::Bound;
 
 use mnemon_store::{Kind, Row, Scan, Seen, Source, Store, StoreError};
 
+use super::attempt::{Attempt, ReadSchema, ScanRead};
 use crate::error::TableError;
+use crate::local::LocalTable;
+use crate::local::view::{Span, View, Walk};
 use crate::search::positioned;
-use crate::table_version::TableVersion;
-use crate::transaction::attempt::{Attempt, ReadSchema, ScanRead};
-use crate::view::{Span, View, Walk};
 
 /// Maximum number of rows that a transaction may read in scans. All are revalidated under locks at commit.
 pub(crate) const SCANNED_MAX: usize = 250_000;
@@ -134,13 +134,13 @@ impl AttemptView<'_> {
 
     /// Fails the attempt if a row that it read has since expired. Otherwise the attempt could see that row
     /// but miss other rows that expired at the same moment.
-    fn check_no_read_expired(&mut self, table: &TableVersion) -> Result<(), TableError> {
+    fn check_no_read_expired(&mut self, table: &LocalTable) -> Result<(), TableError> {
         let expired = self.attempt.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
         if expired { Err(self.attempt.mark_conflict(table.id(), None)) } else { Ok(()) }
     }
 
     /// Converts a store error. If the table's rows moved during the attempt, the result is a conflict.
-    fn refused(&mut self, table: &TableVersion, cause: StoreError) -> TableError {
+    fn refused(&mut self, table: &LocalTable, cause: StoreError) -> TableError {
         match cause {
             StoreError::NoTable(_) => self.attempt.mark_conflict(table.id(), None),
             other => TableError::reading(table.name(), other),
@@ -148,7 +148,7 @@ impl AttemptView<'_> {
     }
 
     /// The rows that this attempt has written inside a span, in the span's order.
-    fn own(&self, table: &TableVersion, span: &Span) -> Vec<(Vec<u8>, Row)> {
+    fn own(&self, table: &LocalTable, span: &Span) -> Vec<(Vec<u8>, Row)> {
         positioned(table, span, self.attempt.overlay.written_rows(table.id()))
     }
 
@@ -156,7 +156,7 @@ impl AttemptView<'_> {
     /// page is consistent with the attempt's clock.
     fn walk_stored(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Self, &Row) -> Walk,
     ) -> Result<(), TableError> {
@@ -213,7 +213,7 @@ impl AttemptView<'_> {
 
     /// Whether a scan may stop early. A scan in hash order may not, because the commit cannot validate a
     /// partial one.
-    fn may_stop(&self, table: &TableVersion, span: &Span) -> bool {
+    fn may_stop(&self, table: &LocalTable, span: &Span) -> bool {
         span.source != Source::Rows || table.kind() == Kind::OrderedSet
     }
 
@@ -255,7 +255,7 @@ impl AttemptView<'_> {
 
     /// Returns the row's next position in the span after `last`, or `None` if there is none. A bag's row can
     /// have several positions in an index.
-    fn place_of(&self, table: &TableVersion, span: &Span, row: &Row, last: Option<&[u8]>) -> Option<Vec<u8>> {
+    fn place_of(&self, table: &LocalTable, span: &Span, row: &Row, last: Option<&[u8]>) -> Option<Vec<u8>> {
         let places = positioned(table, span, std::iter::once(row)).into_iter().map(|(at, _)| at);
         let mut ahead = places.filter(|at| last.is_none_or(|last| is_before(last, at, span.reverse)));
         ahead.next()
@@ -267,7 +267,7 @@ impl View for AttemptView<'_> {
         self.attempt.is_unlimited = is_unlimited;
     }
 
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
         if let Some(snapshot) = &self.attempt.snapshot {
             let row = self.store.get_at(table.copy(), key, snapshot);
             return row.map_err(|cause| self.refused(table, cause));
@@ -304,7 +304,7 @@ impl View for AttemptView<'_> {
 
     fn walk(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {

@@ -125,8 +125,9 @@ impl Contender {
             self.catalog.directory().tables().into_iter().map(|table| (table.id(), table)).collect();
         let before = self.rows.len();
         for (id, key, version) in std::mem::take(&mut self.reads) {
-            let current = |table: &Arc<Table>| table.get(&key).map_or(0, |row| row.read_version());
-            if !self.rows.contains(&(id, None)) && tables.get(&id).map(current) != Some(version) {
+            let current =
+                |table: &Arc<Table>| Some(table.here()?.get(&key).ok()?.map_or(0, |row| row.read_version()));
+            if !self.rows.contains(&(id, None)) && tables.get(&id).and_then(current) != Some(version) {
                 self.rows.insert((id, Some(key)));
             }
         }
@@ -155,7 +156,7 @@ mod tests {
 
     fn read<'a>(catalog: &Catalog, key: &'a [u8]) -> Vec<Check<'a>> {
         let table = catalog.database(0);
-        let version = table.get(key).map_or(0, |row| row.read_version());
+        let version = table.local().unwrap().get(key).unwrap().map_or(0, |row| row.read_version());
         vec![Check::Key { table: table.id(), key: key.into(), version }]
     }
 
@@ -164,7 +165,7 @@ mod tests {
     async fn mark_conflict(contender: &mut Contender, key: &[u8]) {
         let catalog = contender.catalog.clone();
         let (table, checks) = (catalog.database(0), read(&catalog, key));
-        table.submit_now(&put(table.id(), key)[0].op).unwrap().unwrap();
+        table.local().unwrap().submit_now(&put(table.id(), key)[0].op).unwrap().unwrap();
         let result = contender.submit(checks, put(table.id(), key)).await;
         assert!(matches!(result, Err(TableError::Conflict)));
         contender.conflicted().await;

@@ -6,10 +6,10 @@ use mnemon_term::{Record, RecordRef, Term, TermRef};
 use super::Transaction;
 use super::serve::Action;
 use crate::error::TableError;
+use crate::local::reading::{self, KeyRange, Step};
 use crate::object::{Object, objects};
 use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
-use crate::reading::{self, KeyRange, Step};
 use crate::router::remote::{Read, Reply, Write};
 use crate::selection;
 use crate::table::Table;
@@ -187,7 +187,7 @@ impl Transaction {
         Ok(sum)
     }
 
-    /// The first key; see [`TableVersion::dirty_first`].
+    /// The first key; see [`TableVersion::first`].
     ///
     /// # Errors
     /// Same as `read`.

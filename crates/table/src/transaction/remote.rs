@@ -166,7 +166,7 @@ impl Transaction {
             attempt.schemas.iter().map(|noted| catalog.directory().table_with_id(noted.table)).collect();
         let tables = tables.ok_or(TableError::Conflict)?;
         let served = Self::begin(catalog.store(), self.0.read_only, self.0.deadline_ms);
-        let session = tables[0].first_version().open_session(served.clone(), IDLE_LIMIT)?;
+        let session = tables[0].first_version().local()?.open_session(served.clone(), IDLE_LIMIT)?;
         served
             .0
             .store

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::Transaction;
 use super::cross_group::with_definitions;
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::prepared::Prepared;
 use crate::router::remote::{Read, Reply, Write};
 use crate::table::Table;
-use crate::table_version::TableVersion;
 
 /// How long an attempt is kept between steps. After a longer pause, the caller runs its closure again. The caller
 /// of a read-only attempt keeps it alive.
@@ -65,7 +65,7 @@ pub(super) enum Action {
     Open,
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Runs one step. Its reply is in a `Reply::Session`, even if it is an error, because a step that fails still
     /// adds to the read set. Any other reply means that the step has not run.
     pub(crate) async fn run_transaction_step(

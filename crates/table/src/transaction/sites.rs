@@ -297,7 +297,7 @@ impl Site {
         to: Destination,
         action: Prepared<Action>,
     ) -> Result<Reply, TableError> {
-        table.copy().check_epoch(action.schema_epoch).map_err(|_| TableError::Conflict)?;
+        table.check_epoch(action.schema_epoch).map_err(|_| TableError::Conflict)?;
         let session = match &self.session {
             None => StepSession::New { read_only: settings.read_only, deadline_ms: settings.deadline_ms },
             Some(session) if settings.has_several_sites => StepSession::OneOfSeveral(session.id),

@@ -47,18 +47,18 @@ async fn a_dirty_write_that_would_have_to_wait_writes_nothing() {
     let (_catalog, late, _, table) = made(shape(&["id", "count"])).await;
     table.write(record(0).as_ref()).await.unwrap();
     let answers = [
-        table.dirty_write(record(1).as_ref()),
-        table.dirty_insert_new(record(1).as_ref()).map(drop),
-        table.dirty_update_counter(&Term::Int(0), 1, 1).map(drop),
-        table.dirty_delete(&Term::Int(0)).map(drop),
-        table.dirty_delete_object(record(0).as_ref()).map(drop),
+        table.local().unwrap().dirty_write(record(1).as_ref()),
+        table.local().unwrap().dirty_insert_new(record(1).as_ref()).map(drop),
+        table.local().unwrap().dirty_update_counter(&Term::Int(0), 1, 1).map(drop),
+        table.local().unwrap().dirty_delete(&Term::Int(0)).map(drop),
+        table.local().unwrap().dirty_delete_object(record(0).as_ref()).map(drop),
     ];
     for answer in answers {
         assert!(matches!(answer, Err(TableError::Unsupported { .. })), "{answer:?}");
     }
     assert_eq!(late.proposed(), 0);
     assert_eq!(
-        table.dirty_read(&Term::Int(0)).unwrap().map(|object| object.to_record().unwrap()),
+        table.local().unwrap().dirty_read(&Term::Int(0)).unwrap().map(|object| object.to_record().unwrap()),
         Some(record(0))
     );
 }
@@ -68,19 +68,25 @@ async fn evictions_are_counted_and_the_policy_tracks_remaining_rows() {
     let (catalog, late, _, table) = made(shape(&["id", "count"]).max_entries(BOUND)).await;
     for key in 0..500 {
         table.write(record(key).as_ref()).await.unwrap();
-        assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");
+        assert!(
+            table.local().unwrap().dirty_read(&Term::Int(key)).unwrap().is_some(),
+            "it made room for itself"
+        );
         // The table may briefly exceed its limit while evictions are pending.
-        assert!(table.size() as u64 <= BOUND + 2, "{} rows", table.size());
+        assert!(table.local().unwrap().size() as u64 <= BOUND + 2, "{} rows", table.local().unwrap().size());
     }
     settle_maintenance(&catalog, &late);
-    assert_eq!((table.size() as u64, table.info().evicted), (BOUND, 500 - BOUND));
+    assert_eq!(
+        (table.local().unwrap().size() as u64, table.local().unwrap().info().evicted),
+        (BOUND, 500 - BOUND)
+    );
     // Overwrite all rows just before each eviction is applied, so that the rows chosen for eviction have
     // changed.
     for key in 1_000..1_010 {
         let rewritten = table.clone();
         late.before_next(move || {
             for key in 0..500 {
-                if rewritten.dirty_read(&Term::Int(key)).unwrap().is_some() {
+                if rewritten.local().unwrap().dirty_read(&Term::Int(key)).unwrap().is_some() {
                     now(rewritten.write(record(key).as_ref())).unwrap();
                 }
             }
@@ -88,7 +94,7 @@ async fn evictions_are_counted_and_the_policy_tracks_remaining_rows() {
         table.write(record(key).as_ref()).await.unwrap();
     }
     settle_maintenance(&catalog, &late);
-    assert_eq!(table.size() as u64, BOUND);
+    assert_eq!(table.local().unwrap().size() as u64, BOUND);
     let mut known = 0;
     let copy = catalog.local_store().copy(table.id()).unwrap();
     while let Some(victim) = copy.victim(b"") {
@@ -96,7 +102,7 @@ async fn evictions_are_counted_and_the_policy_tracks_remaining_rows() {
         assert!(table.delete(&key).await.unwrap(), "a victim that is not there: {victim:?}");
         known += 1;
     }
-    assert_eq!((known, table.size()), (BOUND, 0), "rows that no policy knows");
+    assert_eq!((known, table.local().unwrap().size()), (BOUND, 0), "rows that no policy knows");
 }
 
 #[tokio::test]
@@ -116,7 +122,7 @@ async fn a_multi_row_commit_evicts_when_it_is_applied() {
         };
         catalog.submit(Vec::new(), records.iter().map(put).collect()).await.unwrap();
         late.settle();
-        assert!(table.size() as u64 <= BOUND, "{} rows", table.size());
+        assert!(table.local().unwrap().size() as u64 <= BOUND, "{} rows", table.local().unwrap().size());
     }
 }
 
@@ -127,14 +133,28 @@ async fn expired_rows_are_deleted_once_and_counted_when_they_have_gone() {
         table.write(record(key).as_ref()).await.unwrap();
     }
     clock.advance(50);
-    assert_eq!((catalog.maintenance().expire_rows(), table.size(), table.info().expired), (300, 300, 0));
+    assert_eq!(
+        (
+            catalog.maintenance().expire_rows(),
+            table.local().unwrap().size(),
+            table.local().unwrap().info().expired
+        ),
+        (300, 300, 0)
+    );
     let proposed = late.proposed();
     let copy = catalog.local_store().copy(table.id()).unwrap();
     assert!(proposed > 0 && proposed <= copy.shard_count(), "{proposed} commits");
     // The deletions are still pending.
     assert_eq!((catalog.maintenance().expire_rows(), late.proposed()), (300, proposed));
     late.settle();
-    assert_eq!((catalog.maintenance().expire_rows(), table.size(), table.info().expired), (300, 0, 300));
+    assert_eq!(
+        (
+            catalog.maintenance().expire_rows(),
+            table.local().unwrap().size(),
+            table.local().unwrap().info().expired
+        ),
+        (300, 0, 300)
+    );
     assert_eq!((catalog.maintenance().expire_rows(), late.proposed()), (0, 0));
 }
 
@@ -147,10 +167,13 @@ async fn only_the_leader_expires_and_evicts_rows() {
         table.write(record(key).as_ref()).await.unwrap();
     }
     clock.advance(50);
-    assert_eq!((catalog.maintenance().maintain(), late.proposed(), table.size()), (0, 0, 150));
+    assert_eq!(
+        (catalog.maintenance().maintain(), late.proposed(), table.local().unwrap().size()),
+        (0, 0, 150)
+    );
     late.set_deletes_expired(true);
     settle_maintenance(&catalog, &late);
-    assert_eq!(table.size(), 0);
+    assert_eq!(table.local().unwrap().size(), 0);
 }
 
 #[tokio::test]
@@ -216,7 +239,7 @@ async fn a_write_that_was_proposed_before_a_transformation_is_transformed_as_wel
         when: mnemon_store::When::Always,
         over_bytes_only: false,
     };
-    let write = table.submit(&put);
+    let write = table.local().unwrap().submit(&put);
     assert!(matches!(write, CommitResult::Later(_)));
     let (old, new) =
         (shape(&["id", "count"]).build().unwrap(), shape(&["id", "name", "count"]).build().unwrap());

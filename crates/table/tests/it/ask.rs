@@ -56,26 +56,26 @@ pub(crate) async fn read_async(table: &Table, read: &Read) -> Answer {
 /// Reads through the dirty API.
 pub(crate) fn read_dirty(table: &Table, read: &Read) -> Answer {
     match read {
-        Read::One(key) => records(table.dirty_read(key)),
-        Read::Lookup(key) => records(table.dirty_lookup(key)),
-        Read::Range(range) => records(table.dirty_range(range)),
+        Read::One(key) => records(table.local().unwrap().dirty_read(key)),
+        Read::Lookup(key) => records(table.local().unwrap().dirty_lookup(key)),
+        Read::Range(range) => records(table.local().unwrap().dirty_range(range)),
         Read::Index(attribute, value) => {
-            records(table.dirty_index_read(ATTRIBUTES[usize::from(*attribute)], value))
+            records(table.local().unwrap().dirty_index_read(ATTRIBUTES[usize::from(*attribute)], value))
         }
-        Read::Match(pattern) => records(table.dirty_match_object(pattern)),
-        Read::Select(query) => records(table.dirty_select(query)),
-        Read::Fold => records(table.dirty_select(&Query::all())),
-        Read::First => key(table.dirty_first()),
-        Read::Last => key(table.dirty_last()),
-        Read::Next(from) => key(table.dirty_next(from)),
-        Read::Prev(from) => key(table.dirty_prev(from)),
+        Read::Match(pattern) => records(table.local().unwrap().dirty_match_object(pattern)),
+        Read::Select(query) => records(table.local().unwrap().dirty_select(query)),
+        Read::Fold => records(table.local().unwrap().dirty_select(&Query::all())),
+        Read::First => key(table.local().unwrap().dirty_first()),
+        Read::Last => key(table.local().unwrap().dirty_last()),
+        Read::Next(from) => key(table.local().unwrap().dirty_next(from)),
+        Read::Prev(from) => key(table.local().unwrap().dirty_prev(from)),
         Read::Walk => {
             let mut keys: Vec<Term> = Vec::new();
-            let mut next = table.dirty_first();
+            let mut next = table.local().unwrap().dirty_first();
             while let Ok(Some(key)) = next
                 && keys.len() < WALK_MAX
             {
-                next = table.dirty_next(&key);
+                next = table.local().unwrap().dirty_next(&key);
                 keys.push(key);
             }
             Answer::Keys(keys)

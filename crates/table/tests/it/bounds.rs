@@ -90,16 +90,16 @@ proptest! {
             for (key, choice) in steps {
                 match choice {
                     0..7 => {
-                        table.dirty_write(record(key, i64::from(choice)).as_ref()).unwrap();
+                        table.local().unwrap().dirty_write(record(key, i64::from(choice)).as_ref()).unwrap();
                         prop_assert!(
-                            table.dirty_read(&Term::Int(key)).unwrap().is_some(),
+                            table.local().unwrap().dirty_read(&Term::Int(key)).unwrap().is_some(),
                             "a row was evicted to make room for itself"
                         );
                     }
-                    7 => drop(table.dirty_delete(&Term::Int(key)).unwrap()),
-                    _ => drop(table.dirty_read(&Term::Int(key)).unwrap()),
+                    7 => drop(table.local().unwrap().dirty_delete(&Term::Int(key)).unwrap()),
+                    _ => drop(table.local().unwrap().dirty_read(&Term::Int(key)).unwrap()),
                 }
-                prop_assert!(table.size() as u64 <= BOUND, "{} rows", table.size());
+                prop_assert!(table.local().unwrap().size() as u64 <= BOUND, "{} rows", table.local().unwrap().size());
                 model.follow(&mut events);
                 model.compare(&catalog, &table);
             }
@@ -118,12 +118,15 @@ fn a_full_table_evicts_one_row_per_insert() {
             let mut events = table.subscribe(Detail::Detailed, Some(10_000)).unwrap();
             let mut model = EventModel::default();
             for key in 0..500 {
-                table.dirty_write(record(key, key).as_ref()).unwrap();
-                assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");
+                table.local().unwrap().dirty_write(record(key, key).as_ref()).unwrap();
+                assert!(
+                    table.local().unwrap().dirty_read(&Term::Int(key)).unwrap().is_some(),
+                    "it made room for itself"
+                );
             }
             model.follow(&mut events);
             model.compare(&catalog, &table);
-            assert_eq!((table.size() as u64, model.evicted as u64), (BOUND, 500 - BOUND));
+            assert_eq!((table.local().unwrap().size() as u64, model.evicted as u64), (BOUND, 500 - BOUND));
             triple.assert_equal();
         }
     });
@@ -143,8 +146,8 @@ fn a_bound_holds_while_many_threads_write_the_same_rows() {
                 threads.spawn(move || {
                     for _ in 0..4_000 {
                         let key = random.below(BOUND + 10) as i64;
-                        table.dirty_write(record(key, 0).as_ref()).unwrap();
-                        let size = table.size() as u64;
+                        table.local().unwrap().dirty_write(record(key, 0).as_ref()).unwrap();
+                        let size = table.local().unwrap().size() as u64;
                         // Each writer may be about to evict for the row it just wrote.
                         assert!(size <= BOUND + WRITERS, "{size} rows");
                     }
@@ -153,17 +156,20 @@ fn a_bound_holds_while_many_threads_write_the_same_rows() {
         });
         // Concurrent writers may have skipped evictions. A few more writes from one thread catch up on them.
         for key in 0..40 {
-            table.dirty_write(record(1_000 + key, 0).as_ref()).unwrap();
+            table.local().unwrap().dirty_write(record(1_000 + key, 0).as_ref()).unwrap();
         }
-        assert!(table.size() as u64 <= BOUND, "{} rows", table.size());
+        assert!(table.local().unwrap().size() as u64 <= BOUND, "{} rows", table.local().unwrap().size());
         // The eviction policy tracks every row, so it yields victims until none is left.
         let copy = catalog.local_store().copy(table.id()).expect("its rows");
         while let Some(victim) = copy.victim(b"") {
             let key = RecordRef::trusted(victim.body()).key().and_then(|key| key.to_term().ok());
             let key = key.expect("rows are records");
-            assert!(table.dirty_delete(&key).unwrap(), "a victim that is not there: {victim:?}");
+            assert!(
+                table.local().unwrap().dirty_delete(&key).unwrap(),
+                "a victim that is not there: {victim:?}"
+            );
         }
-        assert_eq!(table.size(), 0, "rows that no policy knows");
+        assert_eq!(table.local().unwrap().size(), 0, "rows that no policy knows");
         triple.assert_equal();
     }
 }

@@ -50,7 +50,7 @@ async fn seen(table: &Table) -> (Vec<String>, BTreeMap<i64, usize>, Vec<String>,
         by_age.insert(age, table.index_read("age", &Term::Int(age)).await.unwrap().len());
     }
     let names = table.schema().attribute_names().into_iter().map(str::to_owned).collect();
-    (records, by_age, names, table.info().expiring)
+    (records, by_age, names, table.local().unwrap().info().expiring)
 }
 
 /// A transformation that blocks at the record with this key until it is released.
@@ -207,7 +207,7 @@ async fn a_record_that_expires_during_a_transformation_stays_expired() {
         assert!(table.read(&Term::Int(id)).await.unwrap().is_none(), "{id} has expired");
     }
     while catalog.maintenance().expire_rows() > 0 {}
-    assert_eq!(table.size() as i64, ROWS - ROWS / 10);
+    assert_eq!(table.local().unwrap().size() as i64, ROWS - ROWS / 10);
 }
 
 /// Regression: a transaction that began while a table was write-locked recorded the lock's schema version,
@@ -240,5 +240,5 @@ async fn a_transaction_that_begins_during_a_transformation_writes_after_it() {
     go.send(()).unwrap();
     assert_eq!(done.await.unwrap(), Ok(ROWS as u64));
     assert_eq!(writing.await.unwrap(), Ok(2), "it writes the new shape");
-    assert_eq!(table.size() as i64, ROWS + 1);
+    assert_eq!(table.local().unwrap().size() as i64, ROWS + 1);
 }

@@ -51,7 +51,7 @@ fn count(make: fn(StoreConfig) -> Triple, kind: Kind, increments: u64) {
             });
         }
     });
-    let found = table.dirty_read(&Term::Int(1)).unwrap().expect("it was written");
+    let found = table.local().unwrap().dirty_read(&Term::Int(1)).unwrap().expect("it was written");
     let expected = THREADS * TASKS * increments;
     assert_eq!(number(found.record()), expected as i64, "after {} runs", runs.into_inner());
     triple.assert_equal();
@@ -86,12 +86,12 @@ fn counters_count_each_update_once() {
         for _ in 0..THREADS {
             threads.spawn(|| {
                 for _ in 0..5_000 {
-                    table.dirty_update_counter(&Term::Int(1), 1, 1).unwrap();
+                    table.local().unwrap().dirty_update_counter(&Term::Int(1), 1, 1).unwrap();
                 }
             });
         }
     });
-    let found = table.dirty_read(&Term::Int(1)).unwrap().expect("it was written");
+    let found = table.local().unwrap().dirty_read(&Term::Int(1)).unwrap().expect("it was written");
     assert_eq!(number(found.record()), 4 * 5_000);
     triple.assert_equal();
 }

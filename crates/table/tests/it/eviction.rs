@@ -43,7 +43,8 @@ async fn read_hot(catalog: &Catalog, table: &Arc<Table>, read: Read) {
         answer.unwrap();
     };
     match read {
-        Read::Key => (0..HOT).for_each(|key| assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some())),
+        Read::Key => (0..HOT)
+            .for_each(|key| assert!(table.local().unwrap().dirty_read(&Term::Int(key)).unwrap().is_some())),
         Read::Keys => {
             let get = |key| TableOp {
                 table: table.id(),
@@ -85,7 +86,8 @@ async fn left(kind: Kind, read: Read) -> i64 {
             read_hot(&catalog, &table, read).await;
         }
     }
-    (0..HOT).filter(|key| table.dirty_read(&Term::Int(*key)).unwrap().is_some()).count() as i64
+    (0..HOT).filter(|key| table.local().unwrap().dirty_read(&Term::Int(*key)).unwrap().is_some()).count()
+        as i64
 }
 
 #[tokio::test]
@@ -118,13 +120,17 @@ async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
                     table.write(record(key).as_ref()).await.unwrap();
                 }
             }
-            table.expire(256);
-            assert_eq!(table.size(), size, "{kind:?}, {bound:?}");
+            table.local().unwrap().expire(256);
+            assert_eq!(table.local().unwrap().size(), size, "{kind:?}, {bound:?}");
         }
-        let half = table.info().memory_bytes / 2;
+        let half = table.local().unwrap().info().memory_bytes / 2;
         catalog.admin().change_table_bounds("t", None, Some(half as u64)).await.unwrap();
-        table.expire(256);
-        assert!((400..600).contains(&table.size()), "{kind:?}: {}", table.size());
+        table.local().unwrap().expire(256);
+        assert!(
+            (400..600).contains(&table.local().unwrap().size()),
+            "{kind:?}: {}",
+            table.local().unwrap().size()
+        );
         let refused = catalog.admin().change_table_bounds("t", Some(0), None).await;
         assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
     }

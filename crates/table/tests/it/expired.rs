@@ -20,7 +20,7 @@ async fn one_pass_deletes_all_expired_records() {
             table.write_with_ttl(record.as_ref(), 1_000).await.unwrap();
         }
         clock.advance(2_000);
-        assert_eq!((catalog.maintenance().expire_rows(), table.info().size), (10_000, 0));
+        assert_eq!((catalog.maintenance().expire_rows(), table.local().unwrap().info().size), (10_000, 0));
     }
 }
 
@@ -37,7 +37,8 @@ async fn idle_tables_are_not_recounted() {
     }
     let look = || {
         catalog.maintenance().maintain();
-        let rows: usize = catalog.directory().tables().iter().map(|table| table.info().size).sum();
+        let rows: usize =
+            catalog.directory().tables().iter().map(|table| table.local().unwrap().info().size).sum();
         (rows, catalog.memory_bytes())
     };
     let counted = || catalog.local_store().copies().iter().map(|copy| copy.totals_recomputed()).sum::<u64>();

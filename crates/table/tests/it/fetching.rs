@@ -44,7 +44,7 @@ async fn begin(table: &Arc<Table>) -> (oneshot::Sender<Record>, JoinHandle<Resul
 }
 
 fn present(table: &Table) -> Option<Record> {
-    table.dirty_read(&key()).unwrap().map(|object| object.to_record().unwrap())
+    table.local().unwrap().dirty_read(&key()).unwrap().map(|object| object.to_record().unwrap())
 }
 
 #[tokio::test]

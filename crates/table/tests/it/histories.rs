@@ -256,7 +256,13 @@ impl Workload {
         match answer {
             Ok(()) if attempt.is_reading() => self.history.end(attempt),
             Ok(()) => {
-                let receipt = self.receipts.dirty_read(&key(client)).unwrap().expect("it was committed");
+                let receipt = self
+                    .receipts
+                    .local()
+                    .unwrap()
+                    .dirty_read(&key(client))
+                    .unwrap()
+                    .expect("it was committed");
                 assert_eq!(int(receipt.record(), 1), turn, "the receipt of another transaction");
                 self.history.committed(attempt, receipt.version());
             }
@@ -306,7 +312,7 @@ impl Workload {
     fn state(&self) -> State {
         let mut state = State::new();
         for (at, table) in self.tables.iter().enumerate() {
-            for (key, cell) in sorted(table.dirty_select(&Query::all()).unwrap()) {
+            for (key, cell) in sorted(table.local().unwrap().dirty_select(&Query::all()).unwrap()) {
                 state.insert((at as u32, key), cell);
             }
         }

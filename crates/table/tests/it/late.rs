@@ -40,10 +40,12 @@ const WRITES: [(&str, Write); 9] = [
     ("insert_new", |table| now(table.insert_new(record(1).as_ref())).map(drop)),
     ("update_counter", |table| now(table.update_counter(&Term::Int(1), 1, 1)).map(drop)),
     ("write_all", |table| now(table.write_all(&[record(1), record(2)]))),
-    ("dirty_write", |table| table.dirty_write(record(1).as_ref())),
-    ("dirty_insert_new", |table| table.dirty_insert_new(record(1).as_ref()).map(drop)),
-    ("dirty_update_counter", |table| table.dirty_update_counter(&Term::Int(1), 1, 1).map(drop)),
-    ("dirty_delete", |table| table.dirty_delete(&Term::Int(0)).map(drop)),
+    ("dirty_write", |table| table.local().unwrap().dirty_write(record(1).as_ref())),
+    ("dirty_insert_new", |table| table.local().unwrap().dirty_insert_new(record(1).as_ref()).map(drop)),
+    ("dirty_update_counter", |table| {
+        table.local().unwrap().dirty_update_counter(&Term::Int(1), 1, 1).map(drop)
+    }),
+    ("dirty_delete", |table| table.local().unwrap().dirty_delete(&Term::Int(0)).map(drop)),
     ("delete_object", |table| now(table.delete_object(record(0).as_ref())).map(drop)),
 ];
 

@@ -124,7 +124,7 @@ impl Machine {
                     self.tables
                         .iter()
                         .zip(&self.models)
-                        .all(|(table, model)| { table.size() == model.keys().len() }),
+                        .all(|(table, model)| { table.local().unwrap().size() == model.keys().len() }),
                     "maintenance leaves rows that have expired"
                 );
             }
@@ -140,26 +140,32 @@ impl Machine {
         match write {
             Write::One(record) => {
                 let record_ref = record.as_ref();
-                if dirty { table.dirty_write(record_ref) } else { table.write(record_ref).await }.unwrap();
+                if dirty {
+                    table.local().unwrap().dirty_write(record_ref)
+                } else {
+                    table.write(record_ref).await
+                }
+                .unwrap();
                 model.write(record, expires_at);
             }
             Write::InsertNew(record) => {
                 let record_ref = record.as_ref();
                 let new = if dirty {
-                    table.dirty_insert_new(record_ref)
+                    table.local().unwrap().dirty_insert_new(record_ref)
                 } else {
                     table.insert_new(record_ref).await
                 };
                 assert_eq!(new, Ok(model.insert_new(record, expires_at)), "{write:?}");
             }
             Write::Delete(key) => {
-                let gone = if dirty { table.dirty_delete(key) } else { table.delete(key).await };
+                let gone =
+                    if dirty { table.local().unwrap().dirty_delete(key) } else { table.delete(key).await };
                 assert_eq!(gone, Ok(model.delete(key)), "{write:?}");
             }
             Write::DeleteObject(record) => {
                 let record_ref = record.as_ref();
                 let gone = if dirty {
-                    table.dirty_delete_object(record_ref)
+                    table.local().unwrap().dirty_delete_object(record_ref)
                 } else {
                     table.delete_object(record_ref).await
                 };
@@ -167,7 +173,7 @@ impl Machine {
             }
             Write::Count(key, attribute, by) => {
                 let sum = if dirty {
-                    table.dirty_update_counter(key, *attribute, *by)
+                    table.local().unwrap().dirty_update_counter(key, *attribute, *by)
                 } else {
                     table.update_counter(key, *attribute, *by).await
                 };

@@ -213,7 +213,7 @@ fn pass_token(kind: Kind, seed: &Seed) {
     let bank = &runtime().block_on(Bank::new(Triple::concurrent, kind));
     let place = |number: u64| Term::Int(5_000 + number as i64);
     let token = |number: u64| account(5_000 + number, 0, 0);
-    bank.table.dirty_write(token(0).as_ref()).unwrap();
+    bank.table.local().unwrap().dirty_write(token(0).as_ref()).unwrap();
     let mover = |mut random: Random| async move {
         for _ in 0..scaled(1_000, 4_000) {
             let (to, slow) = (random.below(PLACES), random.chance(10));

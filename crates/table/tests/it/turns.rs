@@ -91,7 +91,7 @@ impl Rows {
     async fn check_without_end(&self, key: i64) {
         let (table, bytes) = (self.table.id(), self.table.key_bytes(&Term::Int(key)));
         while !self.done.load(Ordering::SeqCst) {
-            let row = self.table.row(&bytes).unwrap().expect("it is there");
+            let row = self.table.local().unwrap().row(&bytes).unwrap().expect("it is there");
             let present = RecordRef::trusted(row.body()).get(1).and_then(TermRef::as_int).unwrap();
             let (key, body) = (bytes.as_slice().into(), record(key, present + 1).into_bytes().into());
             let put =

@@ -5,15 +5,14 @@
 
 use mnemon_channels::glob;
 use mnemon_store::{Overlay, Row};
-use mnemon_table::{State, Table, TableError};
+use mnemon_table::{LocalTable, State, Table, TableError};
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
 use crate::command::request::Request;
-use crate::error_reply;
 use crate::protocol::{Args, Reply};
-use crate::random_source;
+use crate::{error_reply, random_source};
 
 /// Maximum number of rows examined on the I/O thread.
 const MAX_INLINE_ROWS: usize = 4096;
@@ -140,7 +139,7 @@ impl KeyQuery {
     pub(crate) fn is_quick(&self, table: &Table) -> bool {
         match self {
             Self::Scan(scan) => scan.count <= MAX_INLINE_ROWS,
-            Self::Keys(_) => table.size() <= MAX_INLINE_ROWS,
+            Self::Keys(_) => table.here().is_none_or(|rows| rows.size() <= MAX_INLINE_ROWS),
             Self::Random(_) => true,
         }
     }
@@ -149,7 +148,7 @@ impl KeyQuery {
     pub(crate) fn answer(&self, table: &Table) -> Answer {
         match self {
             // Only a snapshot gives a consistent view of all keys.
-            Self::Keys(_) => match table.snapshot() {
+            Self::Keys(_) => match table.local().and_then(LocalTable::snapshot) {
                 Ok(snapshot) => self.answer_in(table, State::Snapshot(&snapshot)),
                 Err(error) => error_reply::from_table_error(&error),
             },
@@ -199,8 +198,12 @@ fn scan_with_overlay(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<An
     let stored = scanned.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
         if overlay.hides(id, row.key()) { overlay.row(id, row.key()).flatten().cloned() } else { Some(row) }
     });
-    let new = (scan.from == 0).then(|| overlay.written_rows(id)).into_iter().flatten();
-    let new = new.filter(|row| is_cleared || table.get(row.key()).is_none()).cloned();
+    let mut new = Vec::new();
+    for row in overlay.written_rows(id).filter(|_| scan.from == 0) {
+        if is_cleared || table.local()?.get(row.key())?.is_none() {
+            new.push(row.clone());
+        }
+    }
     let keys = stored.chain(new).filter(|row| scan.wants(row)).map(Answer::Key).collect();
     let next = Reply::Bulk(scanned.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))

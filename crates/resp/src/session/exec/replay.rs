@@ -65,7 +65,9 @@ mod tests {
         let (database, words) = (host.catalog.database(0), |line: &str| ArgsBuf::from_iter(line.split(' ')));
         let mut session = Session::new(host.clone(), "a test");
         session.execute(words("SADD s a b").as_args());
-        let rows = [b"s", b"t"].map(|key| (database.id(), key[..].into(), database.get(key))).into();
+        let rows = [b"s", b"t"]
+            .map(|key| (database.id(), key[..].into(), database.local().unwrap().get(key).unwrap()))
+            .into();
         session.execute(words("DEL s").as_args());
         let outcomes = [removed, Outcome::Int(1), Outcome::Int(1)].into_iter().map(Ok).collect();
         let receipt = Receipt { time_ms: 1, reply: ReplySource::Outcomes, rows, outcomes };

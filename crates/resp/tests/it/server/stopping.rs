@@ -62,7 +62,8 @@ fn what_was_applied_is_answered_before_the_end() {
     let answered: Vec<i64> = counting.into_iter().map(|client| client.join().unwrap()).collect();
     let table = catalog.database(0);
     for (number, answered) in answered.into_iter().enumerate() {
-        let row = table.get(format!("n{number}").as_bytes()).expect("it was counted");
+        let row =
+            table.local().unwrap().get(format!("n{number}").as_bytes()).unwrap().expect("it was counted");
         let applied: i64 = String::from_utf8_lossy(row.body()).parse().unwrap();
         assert_eq!(applied, answered, "n{number}");
     }

@@ -148,7 +148,7 @@ fn expired_fields_of_a_large_hash_are_reclaimed_without_access() {
     client.say(&format!("HPEXPIRE h 1 FIELDS 1500 {}", fields.join(" ")));
     node.clock.advance(1);
     check(&mut client, &[("HLEN h", ":1"), ("HSCAN h 0 COUNT 2000", "*2 $1 0 *2 $1 b $1 2")]);
-    let memory = || node.catalog.database(0).get(b"h").unwrap().memory();
+    let memory = || node.catalog.database(0).local().unwrap().get(b"h").unwrap().unwrap().memory();
     assert!(memory() > 50_000);
     reclaim(&node, &mut client);
     assert!(memory() < 500);
@@ -159,7 +159,7 @@ fn expired_fields_of_a_large_hash_are_reclaimed_without_access() {
 
 fn reclaim(node: &Node, client: &mut Client) {
     for _ in 0..3 {
-        node.catalog.database(0).expire(16);
+        node.catalog.database(0).local().unwrap().expire(16);
         // This write is answered after any removals that were only proposed.
         client.say("DEL other");
     }

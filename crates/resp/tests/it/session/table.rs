@@ -264,7 +264,7 @@ fn a_bounded_table_stays_within_its_bound() {
     for number in 0..100 {
         client.set_up(&[&format!("T.WRITE cache [{number},0]")]);
     }
-    assert!(node.catalog.get("cache").unwrap().size() <= 10);
+    assert!(node.catalog.get("cache").unwrap().local().unwrap().size() <= 10);
 }
 
 #[test]

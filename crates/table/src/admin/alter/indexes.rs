@@ -135,6 +135,7 @@ impl Admin {
         schema: Schema,
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
+        let table = table.local()?;
         let (built, listed) = (table.copy().indexed(), table.schema().index_ids().to_vec());
         let install = async {
             for index in

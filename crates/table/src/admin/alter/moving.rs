@@ -79,15 +79,16 @@ async fn copy_rows(
     job: &SchemaJob,
 ) -> Result<u64, TableError> {
     let phase = if mapping.is_some() { "transforming" } else { "copying records" };
-    job.enter(phase, old.first_version().size() as u64);
+    job.enter(phase, old.first_version().local()?.size() as u64);
     let (mut scan, mut count) = (Scan::all(), 0);
     loop {
         let (source, mut own) = (old.clone(), scan);
         // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
         let page = mnemon_platform::spawn_blocking(move || {
-            let source = source.first_version();
-            let page = own.next_page(source.store(), source.copy(), None);
-            let page = page.map_err(|error| TableError::reading(source.name(), error));
+            let page = source.first_version().local().and_then(|source| {
+                let page = own.next_page(source.store(), source.copy(), None);
+                page.map_err(|error| TableError::reading(source.name(), error))
+            });
             let rows = page.map(|page| page.map(|page| map_all(page.rows, mapping.as_ref())));
             (own, mapping, rows)
         });

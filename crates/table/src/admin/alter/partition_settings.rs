@@ -11,8 +11,8 @@ use mnemon_store::StoreError;
 use crate::admin::Admin;
 use crate::directory::{APPLY_TIMEOUT, StoredDefinition};
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::remote::{Reply, Request};
-use crate::table_version::TableVersion;
 
 impl Admin {
     /// Applies a table's goal to its partitions. They are updated one at a time, because building an index
@@ -36,8 +36,8 @@ impl Admin {
             let wanted = goal.schema().partition_settings();
             for partition in of.names().iter() {
                 let Some(partition) = self.directory().partition_here(partition) else { continue };
-                let partition: &TableVersion = &partition;
-                let is_led = partition.replica().deletes_expired() && !partition.copy().is_write_locked();
+                let Some(partition) = partition.here() else { continue };
+                let is_led = partition.replica().deletes_expired() && !partition.is_write_locked();
                 if is_led && (partition.schema().settings() != wanted || !has_all_indexes(partition)) {
                     self.apply_goal(partition).await?;
                 }
@@ -47,7 +47,7 @@ impl Admin {
     }
 
     /// Applies the table's goal to a partition, and waits for its other replicas.
-    pub(crate) async fn apply_table_settings(&self, replica: &TableVersion) -> Result<Reply, TableError> {
+    pub(crate) async fn apply_table_settings(&self, replica: &LocalTable) -> Result<Reply, TableError> {
         self.apply_goal(replica).await?;
         if let Some(group) = self.groups().of_store(replica.store()) {
             group.copied(None, Some(APPLY_TIMEOUT)).await;
@@ -57,7 +57,7 @@ impl Admin {
 
     /// Stores a new version even if the settings are already right. A delayed update to an earlier goal then has
     /// no effect.
-    async fn apply_goal(&self, replica: &TableVersion) -> Result<(), TableError> {
+    async fn apply_goal(&self, replica: &LocalTable) -> Result<(), TableError> {
         replica.read_barrier().await?;
         let stored = StoredDefinition::parse(replica.id(), replica.copy().definition())?;
         self.router.moves.agreed().await?;
@@ -76,7 +76,7 @@ impl Admin {
 }
 
 /// Whether the store has exactly the indexes that the schema lists.
-fn has_all_indexes(replica: &TableVersion) -> bool {
+fn has_all_indexes(replica: &LocalTable) -> bool {
     let mut built = replica.copy().indexed();
     built.sort_unstable();
     built == replica.schema().index_ids()

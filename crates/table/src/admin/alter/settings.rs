@@ -128,6 +128,7 @@ impl Admin {
         job: &SchemaJob,
         change: SettingsChange<'_>,
     ) -> Result<(), TableError> {
+        let table = table.local()?;
         loop {
             table.read_barrier().await?;
             let stored = StoredDefinition::parse(table.id(), table.copy().definition())?;
@@ -138,7 +139,7 @@ impl Admin {
             // Only a change that drops no index can be undone later.
             let drops_index = stored.schema().index_ids().iter().any(|old| !indexes.contains(old));
             if drops_index { job.decide() } else { job.check() }?;
-            match table.local_replica()?.change_guarded(stored.replace(schema, indexes)?).await {
+            match table.replica().change_guarded(stored.replace(schema, indexes)?).await {
                 Ok(()) => break,
                 Err(StoreError::Conflict { .. }) => {}
                 Err(StoreError::WriteLocked(_)) => return Err(TableError::Transforming(table.name())),
@@ -163,9 +164,7 @@ impl Admin {
         let Some(placeholder) = self.directory().placeholder_of(table) else { return Ok(()) };
         let name = table.name();
         // Eventual tables and partitions take their settings from a goal.
-        if self.directory().has_goal(&name)
-            || self.directory().is_partition(&name)
-            || table.copy().is_write_locked()
+        if self.directory().has_goal(&name) || self.directory().is_partition(&name) || table.is_write_locked()
         {
             return Ok(());
         }
@@ -175,7 +174,7 @@ impl Admin {
             return Ok(());
         }
         // The barrier fails if these rows were dropped or moved. The change is conditional, so it may be delayed.
-        table.read_barrier().await?;
+        table.local()?.read_barrier().await?;
         let change = stored.replace(Schema::clone(&table.schema()), Vec::new())?;
         Ok(main.change_guarded(change).await?)
     }

@@ -21,11 +21,11 @@ use super::moving::RowMapping;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::view::{CurrentView, Span, View as _, Walk};
 use crate::router::remote::Alteration;
 use crate::schema::{Reshape, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
-use crate::view::{CurrentView, Span, View as _, Walk};
 
 /// Keys that one commit of a transformation rewrites.
 const BATCH_KEYS: usize = 256;
@@ -221,7 +221,7 @@ impl Admin {
         reshaped: Vec<Reshaped>,
     ) -> Result<u64, TableError> {
         let table = rewriting.table;
-        for index in table.copy().indexed() {
+        for index in table.local()?.copy().indexed() {
             self.drop_index(table, &index).await?;
         }
         table.begin_layout_change(schema);
@@ -238,6 +238,7 @@ impl Admin {
         reshaped: Vec<Reshaped>,
     ) -> Result<u64, TableError> {
         let Rewriting { table, sealed, job, undo } = rewriting;
+        let table = table.local()?;
         job.enter("writing", reshaped.len() as u64);
         let mut count = 0;
         let mut rest = reshaped.into_iter();
@@ -355,7 +356,7 @@ fn reshape_one(
 /// Builds the operations that replace a key's records. They set the expiry explicitly. With `Expiry::Keep`, a
 /// row that expired during the transformation would be recreated without any expiry.
 fn rewrite_ops<'a>(
-    table: &Table,
+    table: &TableVersion,
     key: &'a [u8],
     bodies: &'a [Vec<u8>],
     expires_at: Option<u64>,
@@ -420,7 +421,7 @@ impl Admin {
 /// Returns all rows. The table must be write-locked.
 fn all_rows(table: &TableVersion) -> Result<Vec<Row>, TableError> {
     let mut rows: Vec<Row> = Vec::new();
-    CurrentView(table.store()).walk(table, &Span::all(), &mut |row| {
+    CurrentView(table.store()).walk(table.local()?, &Span::all(), &mut |row| {
         rows.push(row.clone());
         Walk::On
     })?;

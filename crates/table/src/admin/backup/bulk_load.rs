@@ -166,7 +166,7 @@ impl Admin {
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
         let bulk_load = BulkLoad { admin: self, _changing: Some(changing), table, way, finished: false };
-        if bulk_load.table.copy().is_disc_only() {
+        if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
             for index in bulk_load.table.schema().index_ids().iter().filter(|index| !index.is_unique()) {
@@ -217,7 +217,7 @@ impl<'c> BulkLoad<'c> {
     /// The schema cannot change during the load.
     #[must_use]
     pub fn has_changed_since(&self, schema_epoch: u64) -> bool {
-        !self.is_elsewhere() && self.table.copy().check_epoch(schema_epoch).is_err()
+        !self.is_elsewhere() && self.table.check_epoch(schema_epoch).is_err()
     }
 
     /// Whether the rows are sent to other nodes as ordinary commits.
@@ -353,7 +353,8 @@ impl<'c> BulkLoad<'c> {
             // This step of a bulk load cannot be cancelled.
             self.complete(&Arc::default()).await?;
             if let LoadMode::Aside { moves: true, .. } = self.way {
-                self.table.store().notify_rows_replaced(self.table.copy(), self.table.clock());
+                let rows = self.table.local()?;
+                rows.store().notify_rows_replaced(rows.copy(), rows.clock());
             }
             match self.way {
                 // The catalog creates its own handle for a replicated table, as on every other node.
@@ -404,7 +405,7 @@ impl<'c> BulkLoad<'c> {
 
     /// Builds the indexes that a hidden table lacks.
     pub(in crate::admin) async fn build_indexes(&self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
-        let (schema, known) = (self.table.schema().clone(), self.table.copy().indexed());
+        let (schema, known) = (self.table.schema().clone(), self.table.local()?.copy().indexed());
         for index in schema.index_ids().iter().filter(|index| !known.contains(index)) {
             self.admin.build_index(&self.table, index, job).await?;
         }

@@ -56,7 +56,7 @@ impl Admin {
                 self.local.give_up_database(own)
             };
             if given_up.is_err() {
-                let (node, keys) = (self.allocator(name)?.own_name(), Some(own.size() as u64));
+                let (node, keys) = (self.allocator(name)?.own_name(), Some(own.local()?.size() as u64));
                 return Err(TableError::Occupied { table, node, keys });
             }
             reserved.open(None).await?;

@@ -151,7 +151,7 @@ impl Admin {
     }
 
     fn check_empty(&self, database: &TableVersion) -> Result<(), TableError> {
-        let (table, keys) = (database.name(), database.size() as u64);
+        let (table, keys) = (database.name(), database.local()?.size() as u64);
         let node = self.allocator(&table)?.own_name();
         if keys == 0 { Ok(()) } else { Err(TableError::Occupied { table, node, keys: Some(keys) }) }
     }
@@ -165,7 +165,7 @@ impl Admin {
         self.groups().main(name)?.read().await?;
         let (table, allocator): (&TableVersion, _) =
             (&*self.directory().replica(name)?, self.allocator(name)?);
-        table.read_barrier().await?;
+        table.local()?.read_barrier().await?;
         let is_current =
             self.directory().group_of(name).is_some_and(|group| allocator.has_placement(group, placement));
         if !is_current || table.schema().placement() == placement {

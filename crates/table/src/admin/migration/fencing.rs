@@ -152,7 +152,7 @@ impl Admin {
 impl MoveFence {
     /// Blocks writes to a table, for a switch in its own group.
     pub(super) async fn in_own_group(table: &TableVersion) -> Result<Self, TableError> {
-        Self::set(table.local_replica()?.clone(), table.id(), table.name(), random_number()).await
+        Self::set(table.local()?.replica().clone(), table.id(), table.name(), random_number()).await
     }
 
     /// Fences one table or placeholder, but not the rows that a placeholder refers to.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::admin::Admin;
 use crate::directory::{StoredDefinition, database_number};
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::router::remote::{Reply, Request};
 use crate::schema::{Consistency, Placement, Schema, Storage};
@@ -189,7 +190,7 @@ impl Admin {
     ///
     /// # Errors
     /// `Transforming` if a restore has locked the table, because it could not be fenced after its rows are copied.
-    pub(crate) async fn current_definition(&self, replica: &TableVersion) -> Result<Reply, TableError> {
+    pub(crate) async fn current_definition(&self, replica: &LocalTable) -> Result<Reply, TableError> {
         replica.read_barrier().await?;
         if self.is_locked_without_fence(replica) {
             return Err(TableError::Transforming(replica.name()));

@@ -15,6 +15,7 @@ use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::{Claim, Replaces, ReservedName};
 use crate::directory::{APPLY_TIMEOUT, StoredDefinition, definition, new_table, tables_named};
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::router::remote::{RemoteSession, Reply, Request, StagingStep};
 use crate::schema::{Schema, Storage};
@@ -91,7 +92,7 @@ impl Admin {
     /// Opens a staging session on a replica.
     pub(crate) async fn open_staging(
         &self,
-        replica: &TableVersion,
+        replica: &LocalTable,
         definition: &[u8],
     ) -> Result<Reply, TableError> {
         replica.read_barrier().await?;
@@ -117,7 +118,7 @@ impl Admin {
     }
 
     /// Confirms that the table has no fence, and completes the steps that follow a switch.
-    pub(crate) async fn settle_staging(&self, replica: &TableVersion) -> Result<Reply, TableError> {
+    pub(crate) async fn settle_staging(&self, replica: &LocalTable) -> Result<Reply, TableError> {
         replica.read_barrier().await?;
         if replica.is_write_locked() {
             return Err(TableError::Transforming(replica.name()));
@@ -133,7 +134,7 @@ impl Admin {
     /// Runs a step in a session of a replica.
     pub(crate) async fn stage(
         &self,
-        replica: &TableVersion,
+        replica: &LocalTable,
         session: u64,
         step: &StagingStep,
     ) -> Result<Reply, TableError> {

@@ -4,14 +4,13 @@
 //! the partitions of each. The largest shrink first. A replica with a quota evicts like a table with `MAXBYTES`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use mnemon_store::Victims;
 use parking_lot::Mutex;
 
 use super::Maintenance;
 use crate::directory::{DATABASE_NAMES, DATABASES};
-use crate::table::Table;
+use crate::local::{LocalRef, LocalTable};
 
 /// A leader keeps this fraction of its quota free, so that followers with the same quota rarely have to evict too.
 const LEADER_MARGIN_DIVISOR: u64 = 32;
@@ -31,7 +30,7 @@ impl Maintenance {
         let previous = std::mem::replace(&mut *self.memory_limit.wanted.lock(), limit);
         if previous.is_some() && previous != limit {
             let _assigning = self.memory_limit.has_quotas.lock();
-            self.directory.load().handles().for_each(|table| table.copy().suspend_quota());
+            self.directory.load().replicas().for_each(|table| table.copy().suspend_quota());
         }
     }
 
@@ -45,7 +44,7 @@ impl Maintenance {
     fn unevictable_with(&self, databases: &[Vec<Usage>]) -> u64 {
         let measured = BTreeMap::from_iter(databases.iter().flatten().map(|of| (of.table.id(), of.fixed())));
         let mut bytes = 0;
-        self.directory.load().handles().for_each(|table| {
+        self.directory.load().replicas().for_each(|table| {
             bytes +=
                 measured.get(&table.id()).copied().unwrap_or_else(|| table.copy().recent_memory() as u64);
         });
@@ -57,7 +56,10 @@ impl Maintenance {
         let mut has_quotas = self.memory_limit.has_quotas.lock();
         let Some((limit, victims)) = *self.memory_limit.wanted.lock() else {
             if std::mem::take(&mut *has_quotas) {
-                self.directory.load().handles().for_each(|table| table.store().set_quota(table.copy(), None));
+                self.directory
+                    .load()
+                    .replicas()
+                    .for_each(|table| table.store().set_quota(table.copy(), None));
             }
             return false;
         };
@@ -83,14 +85,19 @@ impl Maintenance {
     /// Measures this node's loaded, in-memory replicas of each database.
     fn measure_databases(&self, victims: Victims) -> Vec<Vec<Usage>> {
         let replicas = |number: usize| {
-            let mut found: Vec<_> = match self.directory.load().partitions_of(DATABASE_NAMES[number]) {
+            let found: Vec<_> = match self.directory.load().partitions_of(DATABASE_NAMES[number]) {
                 Some(of) => {
                     of.names().iter().filter_map(|name| self.directory.load().partition_here(name)).collect()
                 }
                 None => self.local.used_database(number).cloned().into_iter().collect(),
             };
-            found.retain(|table| table.copy().is_open() && !table.copy().is_disc_only());
-            found.into_iter().map(|table| Usage::measure(table, victims)).collect()
+            let is_in_memory = |table: &&LocalTable| table.copy().is_open() && !table.copy().is_disc_only();
+            found
+                .iter()
+                .filter_map(|table| table.here())
+                .filter(is_in_memory)
+                .map(|table| Usage::measure(table, victims))
+                .collect()
         };
         (0..DATABASES).map(replicas).collect()
     }
@@ -99,15 +106,19 @@ impl Maintenance {
 /// One reading of a replica. With separate readings, the first keys with a TTL could arrive in between and count as
 /// unevictable.
 struct Usage {
-    table: Arc<Table>,
+    table: LocalRef<'static>,
     bytes: u64,
     has_victims: bool,
 }
 
 impl Usage {
-    fn measure(table: Arc<Table>, victims: Victims) -> Self {
+    fn measure(table: &LocalTable, victims: Victims) -> Self {
         let (bytes, has_expiring) = table.copy().recent_memory_and_expiry();
-        Self { table, bytes: bytes as u64, has_victims: victims == Victims::All || has_expiring }
+        Self {
+            table: table.kept(),
+            bytes: bytes as u64,
+            has_victims: victims == Victims::All || has_expiring,
+        }
     }
 
     /// The bytes that cannot be evicted.

@@ -60,11 +60,11 @@ impl DirectoryWriter<'_> {
         if is_extended && let Some(replica) = self.groups.of_store(table.store()) {
             replica.extend_records(table.id(), schema.record_shape(), &|| table.begin_layout_change(&schema));
         }
-        table.store().align_indexes(table.copy(), schema.index_ids())?;
+        table.store().align_indexes(table.local()?.copy(), schema.index_ids())?;
         table.set_schema(schema);
         if is_extended {
             table.end_layout_change();
-            table.store().begin_schema_epoch(table.copy());
+            table.begin_schema_epoch();
         }
         Ok(())
     }

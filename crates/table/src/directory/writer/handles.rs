@@ -7,6 +7,7 @@ use mnemon_store::{Group, Replica, Store, TableReplica};
 use crate::directory::groups::Groups;
 use crate::directory::{DirectoryWriter, Placeholder};
 use crate::error::TableError;
+use crate::local::StoredTable;
 use crate::router::remote::Remote;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -33,8 +34,13 @@ impl DirectoryWriter<'_> {
             None => serde_json::from_slice(&copy.definition())
                 .map_err(|cause| TableError::BadSchema(cause.to_string()))?,
         };
-        let table =
-            Table::remote(Remote::new(group, partitions), schema, (copy, main), self.local.shared(), before);
+        let table = Table::remote(
+            Remote::new(group, partitions),
+            schema,
+            (StoredTable::new(copy), main),
+            self.local.shared(),
+            before,
+        );
         self.update(name, |entry| entry.remote = Some(table.clone()));
         Ok(table)
     }
@@ -50,7 +56,7 @@ impl DirectoryWriter<'_> {
                 return before.redirect_without_locking(next);
             }
             // Reject the records that were encoded for the old attributes, before and during the redirection.
-            next.store().begin_schema_epoch(next.copy());
+            next.begin_schema_epoch();
             before.redirect_to(next);
         });
     }
@@ -76,15 +82,19 @@ impl DirectoryWriter<'_> {
         // Use the clock of the new store, which may differ from the old one.
         let clock = new.store().clock();
         // The new table has no history of deletions, so treat any absent key as possibly deleted up to now.
-        new.copy().record_removals(clock);
+        new.here().inspect(|new| new.copy().record_removals(clock));
         new.take_over_from(old, clock);
-        old.hand_over_subscribers(new);
+        if let Some((old, new)) = old.here().zip(new.here()) {
+            old.hand_over_subscribers(new);
+        }
         // A move to another store does not advance the old one's clock, so its newest snapshots need the old rows too.
         let old_store = old.first_version().store();
         self.shared
             .moved
             .complete_move(old, old_store.clock() + u64::from(!std::ptr::eq(old_store, new.store())));
-        if !old.first_version().id().is_shared() {
+        if !old.first_version().id().is_shared()
+            && let Some(old) = old.here()
+        {
             self.local.store().release_pending_bytes(old.copy());
         }
         old.redirect_to(new.clone());
@@ -112,7 +122,7 @@ impl DirectoryWriter<'_> {
     /// Whether a replica is hidden because its group is about to be removed from this node.
     pub(super) fn is_hidden(&self, copy: &Arc<TableReplica>) -> bool {
         let mut hidden = self.leaving.values().flat_map(|tables| tables.iter());
-        hidden.any(|table| Arc::ptr_eq(table.first_version().shared_copy(), copy))
+        hidden.any(|table| table.first_version().has_rows_in(copy))
     }
 
     /// Detaches a data group that no longer has a replica on this node.

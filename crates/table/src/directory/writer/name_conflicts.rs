@@ -112,7 +112,7 @@ impl DirectoryWriter<'_> {
         self.shared.moved.expect_move(own);
         self.lead_on(&new.name(), own, new);
         let old = own.first_version();
-        old.copy().await_rows(false);
+        old.await_rows(false);
         if !old.is_database()
             && !old.id().is_shared()
             && let Some(Err(cause)) =
@@ -125,20 +125,21 @@ impl DirectoryWriter<'_> {
     /// Closes the empty local databases until this node knows that its cluster directory is current. A wiped or
     /// outdated directory does not record which databases the cluster replicates.
     pub fn hold_empty_databases(&self) {
-        let empty = self.local.databases().filter(|(_, own)| own.copy().is_open() && own.size() == 0);
-        empty.for_each(|(_, own)| own.copy().await_rows(true));
+        let empty =
+            self.local.databases().filter_map(|(_, own)| own.here()).filter(|own| own.try_size() == Ok(0));
+        empty.for_each(|own| own.await_rows(true));
     }
 
     /// Reopens the held databases that have not been given up since.
     pub fn release_held_databases(&self) {
         let local = self.local.databases().filter(|(_, own)| *own.schema().placement() == Placement::Local);
-        local.for_each(|(_, own)| own.copy().await_rows(false));
+        local.for_each(|(_, own)| own.await_rows(false));
     }
 
     /// Closes a table that was given up to readers too, because other nodes may be writing to its replacement.
     pub(crate) fn close_if_given_up(&self, own: &Table) {
         if own.is_given_up() {
-            own.copy().await_rows(true);
+            own.await_rows(true);
         }
     }
 
@@ -146,9 +147,9 @@ impl DirectoryWriter<'_> {
     pub(crate) fn clear_replaced_databases(&self) {
         for (_, own) in self.local.databases().filter(|(_, own)| own.has_replaced_rows()) {
             if own.is_given_up() && self.remote_group(&own.name()).is_some() {
-                own.copy().await_rows(false);
+                own.await_rows(false);
                 self.local.clear_own(own);
-                own.copy().await_rows(true);
+                own.await_rows(true);
             }
         }
     }

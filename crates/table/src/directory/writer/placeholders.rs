@@ -167,7 +167,7 @@ impl DirectoryWriter<'_> {
         let groups = self.groups.clone();
         let found = groups.iter().find_map(|group| Some((group, group.store().copy(id).ok()?)));
         let Some((replica, copy)) = found else { return false };
-        let is_shown = |table: &Arc<Table>| Arc::ptr_eq(table.shared_copy(), &copy) && !table.is_dropped();
+        let is_shown = |table: &Arc<Table>| table.has_rows_in(&copy) && !table.is_dropped();
         if self.is_hidden(&copy) || self.handle_here(name).is_some_and(is_shown) {
             self.notify_watchers();
             return true;

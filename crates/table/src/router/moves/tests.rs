@@ -20,10 +20,10 @@ fn let_lag(table: &Arc<Table>, group: &ScriptedGroup) {
     let record = Record::new([TermRef::from("key"), TermRef::from("outdated")]).unwrap();
     let (body, expiry, when) = (record.as_bytes().into(), Expiry::Never, When::Always);
     let put = Op::Put { key, body, expiry, when, over_bytes_only: false };
-    table.store().commit_one(table.copy(), 0, &put).unwrap().1.unwrap();
+    table.store().commit_one(table.local().unwrap().copy(), 0, &put).unwrap().1.unwrap();
     let table = table.clone();
     *group.meanwhile.lock() =
-        Some(Box::new(move || drop(table.store().commit_one(table.copy(), 0, &Op::Clear))));
+        Some(Box::new(move || drop(table.store().commit_one(table.local().unwrap().copy(), 0, &Op::Clear))));
 }
 
 /// A table whose rows move to a lagging replica during its next barrier.
@@ -91,7 +91,7 @@ async fn a_snapshot_of_the_catalog_catches_up_with_a_replica_that_arrives_during
     let same = catalog.clone();
     *main.meanwhile.lock() = Some(Box::new(move || same.write_directory().add_group(arriving)));
     catalog.admin().moment(1_000).await;
-    assert_eq!(table.size(), 0);
+    assert_eq!(table.local().unwrap().size(), 0);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_commit_on_a_placeholder_is_rejected() {
     let catalog = Catalog::local(Box::new(SystemClock));
     let (placeholder, main) = table_in(&catalog, MAIN);
     catalog.write_directory().add_group(main);
-    placeholder.copy().mark_placeholder();
+    placeholder.local().unwrap().copy().mark_placeholder();
     let table = placeholder.id();
     let refused = catalog.submit(Vec::new(), vec![TableOp { table, op: Op::Clear }]).ready().unwrap();
     assert_eq!(refused.err(), Some(StoreError::WriteLocked(table).into()));
@@ -108,8 +108,8 @@ fn a_commit_on_a_placeholder_is_rejected() {
 #[test]
 fn a_key_is_not_reported_as_absent_while_its_rows_are_loading() {
     let (table, _) = replicated_table();
-    assert!(matches!(table.try_get(b"key"), Ok(None)));
-    table.copy().await_rows(true);
-    assert!(matches!(table.try_get(b"key"), Err(TableError::Loading { .. })));
-    assert!(matches!(table.try_size(), Err(TableError::Loading { .. })));
+    assert!(matches!(table.local().unwrap().get(b"key"), Ok(None)));
+    table.await_rows(true);
+    assert!(matches!(table.local().unwrap().get(b"key"), Err(TableError::Loading { .. })));
+    assert!(matches!(table.local().unwrap().try_size(), Err(TableError::Loading { .. })));
 }

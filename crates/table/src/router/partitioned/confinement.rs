@@ -110,8 +110,8 @@ mod tests {
 
     use super::*;
     use crate::catalog::Catalog;
+    use crate::local::reading::KeyRange;
     use crate::query::{Query, Test};
-    use crate::reading::KeyRange;
     use crate::schema::{Placement, Schema, parse_attributes};
 
     #[tokio::test]

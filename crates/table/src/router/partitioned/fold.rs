@@ -8,9 +8,9 @@ use mnemon_term::Term;
 
 use crate::directory::Partitioned;
 use crate::error::TableError;
+use crate::local::reading::KeyRange;
 use crate::object::Object;
 use crate::query::Query;
-use crate::reading::KeyRange;
 use crate::router::remote::{Read, Request};
 use crate::table_version::TableVersion;
 

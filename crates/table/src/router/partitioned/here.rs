@@ -15,7 +15,7 @@ impl TableVersion {
     /// caller must send a request, which also waits for a moving partition.
     pub(crate) async fn lookup_here(&self, key: &Term) -> Option<Result<Vec<Object>, TableError>> {
         let partition = self.partition_here(key)?;
-        let found = match partition.caught_up_version().await {
+        let found = match partition.caught_up_version().await.and_then(TableVersion::local) {
             Ok(rows) if rows.has_prepared_writes() && rows.is_locked_by_writer(Some(&self.key(key))) => {
                 return None;
             }

@@ -4,7 +4,7 @@ use mnemon_store::{IndexId, StoreError};
 use mnemon_term::Record;
 
 use crate::error::TableError;
-use crate::reading::Step;
+use crate::local::reading::Step;
 use crate::router::remote::Reply;
 use crate::router::{Applied, Destination, describe_partial_write};
 use crate::table_version::{TableInfo, TableVersion};

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::error::RemoteError;
 use crate::error::TableError;
+use crate::local::reading::{KeyRange, Step};
 use crate::object::Object;
 use crate::query::{Pattern, Query};
-use crate::reading::{KeyRange, Step};
 use crate::router::Address;
 use crate::router::remote_events::EventImage;
 use crate::schema::{AccessMode, Column, Placement};

@@ -1,7 +1,5 @@
 //! Runs a request once, on this node's replica. Retries are left to the caller's router.
 
-use std::sync::Arc;
-
 use futures_util::future::BoxFuture;
 use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 
@@ -9,12 +7,12 @@ use super::error::RemoteError;
 use super::request::{Envelope, Read, Reply, Request};
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::local::view::{CurrentView, SnapshotView, View};
+use crate::local::{LocalTable, reading};
 use crate::operations::READ_DEADLINE_MS;
 use crate::schema::partition_of;
+use crate::selection;
 use crate::table::Table;
-use crate::table_version::TableVersion;
-use crate::view::{CurrentView, SnapshotView, View};
-use crate::{reading, selection};
 
 impl Catalog {
     /// Runs an operation that another node has forwarded, and returns the encoded reply. Returns `None`, without
@@ -63,9 +61,9 @@ fn encode_reply(reply: Result<Reply, TableError>, max_bytes: usize) -> Vec<u8> {
 impl Table {
     /// Runs a request that was prepared for schema version `schema`, or for any if that is `None`.
     pub(super) async fn serve(&self, schema: Option<u64>, request: &Request) -> Result<Reply, TableError> {
-        let version: &TableVersion = self;
+        let version = self.here().ok_or_else(|| TableError::Transforming(self.name()))?;
         let (epoch, shape) = (version.schema_epoch(), version.shape());
-        if version.is_remote() || request.uses_schema() && shape % 2 == 1 {
+        if request.uses_schema() && shape % 2 == 1 {
             return Err(TableError::Transforming(version.name()));
         }
         if version.schema().is_eventual() && partition_of(version.schema().name()).is_some() {
@@ -89,7 +87,7 @@ impl Table {
     }
 }
 
-impl TableVersion {
+impl LocalTable {
     /// `epoch` is the schema epoch in which the request's schema version was checked.
     async fn execute(&self, request: &Request, epoch: u64) -> Result<Reply, TableError> {
         match request {
@@ -154,21 +152,20 @@ impl TableVersion {
     /// # Errors
     /// `Transforming` if the rows have moved; the errors of `caught_up` and `check_exists`.
     pub(crate) async fn read_barrier(&self) -> Result<(), TableError> {
-        if self.has_left().await? { Err(TableError::Transforming(self.name())) } else { self.check_exists() }
-    }
-
-    /// Like `read_barrier`, and also waits for the prepared writers of a key or, without one, of any key.
-    pub(crate) async fn row_barrier(&self, key: Option<&Term>) -> Result<(), TableError> {
-        if self.has_left_before_read(key).await? {
+        if self.caught_up_rows().await?.is_none() {
             Err(TableError::Transforming(self.name()))
         } else {
             self.check_exists()
         }
     }
 
-    /// The catalog of a table in a cluster.
-    pub(crate) fn catalog(&self) -> Result<Arc<Catalog>, TableError> {
-        self.router.catalog().ok_or_else(|| mnemon_store::StoreError::Closed.into())
+    /// Like `read_barrier`, and also waits for the prepared writers of a key or, without one, of any key.
+    pub(crate) async fn row_barrier(&self, key: Option<&Term>) -> Result<(), TableError> {
+        if self.settled_rows(key).await?.is_none() {
+            Err(TableError::Transforming(self.name()))
+        } else {
+            self.check_exists()
+        }
     }
 }
 
@@ -179,7 +176,7 @@ impl Read {
     }
 
     /// Runs the read against a state of the table.
-    pub(crate) fn run(&self, view: &mut impl View, table: &TableVersion) -> Result<Reply, TableError> {
+    pub(crate) fn run(&self, view: &mut impl View, table: &LocalTable) -> Result<Reply, TableError> {
         Reply::of_objects(&match self {
             Self::Lookup(key) => reading::lookup(view, table, key)?,
             Self::Range(range) => reading::range(view, table, range)?,

@@ -23,6 +23,7 @@ use super::call::{Holder, Node, TableCall};
 use super::request::{Reply, Request};
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::router::row_transfer::random_number;
 use crate::table::Table;
@@ -110,24 +111,6 @@ impl Sessions {
 }
 
 impl TableVersion {
-    /// Opens a session on this replica, and returns its ID.
-    ///
-    /// # Errors
-    /// `Aborted` if the node has too many sessions.
-    pub(crate) fn open_session<T: Any + Send + Sync>(
-        &self,
-        state: T,
-        idle_limit: Duration,
-    ) -> Result<u64, TableError> {
-        self.router.sessions.open(Arc::new(state), Arc::downgrade(self.shared_copy()), idle_limit)
-    }
-
-    /// Returns the state of a session that was opened on this replica.
-    pub(crate) fn session<T: Any + Send + Sync>(&self, id: u64) -> Option<Arc<T>> {
-        let replica = self.router.sessions.0.lock().get(&id)?.replica.clone();
-        self.router.sessions.get(id).filter(|_| replica.as_ptr() == Arc::as_ptr(self.shared_copy()))
-    }
-
     /// Runs a request in a session on `node`, or a request that opens one on any replica if `node` is `None`. The
     /// reply is `NoSession` if `node` is unreachable or has no quorum until the deadline.
     pub(crate) fn ask_holder(
@@ -229,6 +212,26 @@ impl Reply {
     }
 }
 
+impl LocalTable {
+    /// Opens a session on this replica, and returns its ID.
+    ///
+    /// # Errors
+    /// `Aborted` if the node has too many sessions.
+    pub(crate) fn open_session<T: Any + Send + Sync>(
+        &self,
+        state: T,
+        idle_limit: Duration,
+    ) -> Result<u64, TableError> {
+        self.router.sessions.open(Arc::new(state), Arc::downgrade(self.copy()), idle_limit)
+    }
+
+    /// Returns the state of a session that was opened on this replica.
+    pub(crate) fn session<T: Any + Send + Sync>(&self, id: u64) -> Option<Arc<T>> {
+        let replica = self.router.sessions.0.lock().get(&id)?.replica.clone();
+        self.router.sessions.get(id).filter(|_| replica.as_ptr() == Arc::as_ptr(self.copy()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use mnemon_store::SystemClock;
@@ -243,15 +246,16 @@ mod tests {
         let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
         let other = catalog.admin().create(Schema::builder("other").build().unwrap()).await.unwrap();
         let limit = Duration::from_secs(10);
-        let [used, silent] = [1_u8, 2].map(|state| table.open_session(state, limit).unwrap());
-        assert!(other.session::<u8>(used).is_none());
+        let [used, silent] =
+            [1_u8, 2].map(|state| table.local().unwrap().open_session(state, limit).unwrap());
+        assert!(other.local().unwrap().session::<u8>(used).is_none());
         for _ in 0..2 {
             tokio::time::advance(limit / 2).await;
             catalog.maintenance().end_subscriptions();
-            assert_eq!(table.session::<u8>(used).as_deref(), Some(&1));
+            assert_eq!(table.local().unwrap().session::<u8>(used).as_deref(), Some(&1));
         }
-        assert!(table.session::<u8>(silent).is_none());
+        assert!(table.local().unwrap().session::<u8>(silent).is_none());
         catalog.admin().drop_table("t").await.unwrap();
-        assert!(table.session::<u8>(used).is_none());
+        assert!(table.local().unwrap().session::<u8>(used).is_none());
     }
 }

@@ -25,7 +25,7 @@ async fn round(stream: &mut RowStream) -> Vec<(u8, Option<usize>)> {
 async fn a_live_stream_returns_all_rows_and_then_their_changes() {
     let catalog = Catalog::local(Box::new(SystemClock));
     let table = catalog.database(0);
-    let apply = |op: Op<'_>| drop(table.submit(&op).ready().unwrap().unwrap().unwrap());
+    let apply = |op: Op<'_>| drop(table.local().unwrap().submit(&op).ready().unwrap().unwrap().unwrap());
     let append = |key: u8, bytes| apply(Op::Append { key: vec![key].into(), tail: vec![0; bytes].into() });
     [(1, 1), (2, 3 * PAGE_BYTES), (3, 1)].into_iter().for_each(|(key, bytes)| append(key, bytes));
     let mut stream = RowStream::live(table, Destination::whole("db0")).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
     let catalog = Catalog::local(Box::new(SystemClock));
     let table = catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     let mut slow = RowStream::of_snapshot(&table, Destination::whole("t")).await.unwrap();
-    let Ok(Reply::Session { id: abandoned, .. }) = table.open_stream(false).await else {
+    let Ok(Reply::Session { id: abandoned, .. }) = table.local().unwrap().open_stream(false).await else {
         panic!("no session")
     };
     for _ in 0..(IDLE_LIMIT * 2).as_secs() {
@@ -54,7 +54,7 @@ async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
         tokio::task::yield_now().await;
     }
     catalog.maintenance().end_subscriptions();
-    assert!(matches!(table.page_of_stream(abandoned, 0).await, Ok(Reply::NoSession)));
+    assert!(matches!(table.local().unwrap().page_of_stream(abandoned, 0).await, Ok(Reply::NoSession)));
     assert!(slow.next_rows().await.unwrap().is_none());
 }
 

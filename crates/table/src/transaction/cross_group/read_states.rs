@@ -18,6 +18,8 @@ use super::rows::WantedRows;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::local::LocalTable;
+use crate::local::view::{Span, View, Walk};
 use crate::operations::READ_DEADLINE_MS;
 use crate::router::Destination;
 use crate::router::partitioned::Merge;
@@ -25,7 +27,6 @@ use crate::router::remote::{Read, Reply, Request, undecodable};
 use crate::search::MidCommit;
 use crate::table_version::TableVersion;
 use crate::transaction::TransactionOptions;
-use crate::view::{Span, View, Walk};
 
 /// The state of a partition that a read must see.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -115,7 +116,44 @@ impl TableVersion {
         }
         self.merge(merge, join_all(asked).await)
     }
+}
 
+/// The current rows, provided that they were the same at a commit clock.
+struct UnchangedView {
+    clock: u64,
+}
+
+impl View for UnchangedView {
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
+        let row = table.row(key)?;
+        let has_changed = row
+            .as_ref()
+            .map_or_else(|| table.may_have_been(key, self.clock), |row| row.version() > self.clock);
+        if has_changed { Err(TableError::Conflict) } else { Ok(row) }
+    }
+
+    fn walk(
+        &mut self,
+        table: &LocalTable,
+        span: &Span,
+        visit: &mut dyn FnMut(&Row) -> Walk,
+    ) -> Result<(), TableError> {
+        let mut scan = span.scan();
+        while let Some(page) =
+            scan.next_page(table.store(), table.copy(), None).map_err(|cause| table.explain(cause))?
+        {
+            if page.last_removal > self.clock || page.rows.iter().any(|row| row.version() > self.clock) {
+                return Err(TableError::Conflict);
+            }
+            if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl LocalTable {
     /// Runs a search or, without one, a count on this replica.
     pub(crate) async fn read_here_in(
         &self,
@@ -133,7 +171,7 @@ impl TableVersion {
                 read.run(&mut MidCommit::over(self, &snapshot, overlay), self)
             }
             (ReadState::After(writes), None) => {
-                Ok(Reply::Count(self.size_with(&self.overlay_of(writes).await?)))
+                self.size_with(&self.overlay_of(writes).await?).map(Reply::Count)
             }
         }
     }
@@ -160,50 +198,20 @@ impl TableVersion {
     }
 
     /// The number of rows after the writes in an overlay.
-    #[must_use]
-    pub fn size_with(&self, overlay: &Overlay) -> i64 {
+    ///
+    /// # Errors
+    /// Same as [`get`](Self::get).
+    pub fn size_with(&self, overlay: &Overlay) -> Result<i64, TableError> {
         let is_cleared = overlay.is_cleared(self.id());
         let mut count = if is_cleared { 0 } else { i64::try_from(self.size()).unwrap_or(i64::MAX) };
         for (entry, row) in overlay.writes().filter(|(entry, _)| entry.table == self.id()) {
             let was_there = !is_cleared
-                && entry.seen.map_or_else(|| self.get(entry.key()).is_some(), |version| version != 0);
+                && match entry.seen {
+                    Some(version) => version != 0,
+                    None => self.get(entry.key())?.is_some(),
+                };
             count += i64::from(row.is_some()) - i64::from(was_there);
         }
-        count
-    }
-}
-
-/// The current rows, provided that they were the same at a commit clock.
-struct UnchangedView {
-    clock: u64,
-}
-
-impl View for UnchangedView {
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
-        let row = table.row(key)?;
-        let has_changed = row
-            .as_ref()
-            .map_or_else(|| table.may_have_been(key, self.clock), |row| row.version() > self.clock);
-        if has_changed { Err(TableError::Conflict) } else { Ok(row) }
-    }
-
-    fn walk(
-        &mut self,
-        table: &TableVersion,
-        span: &Span,
-        visit: &mut dyn FnMut(&Row) -> Walk,
-    ) -> Result<(), TableError> {
-        let mut scan = span.scan();
-        while let Some(page) =
-            scan.next_page(table.store(), table.copy(), None).map_err(|cause| table.explain(cause))?
-        {
-            if page.last_removal > self.clock || page.rows.iter().any(|row| row.version() > self.clock) {
-                return Err(TableError::Conflict);
-            }
-            if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
-                break;
-            }
-        }
-        Ok(())
+        Ok(count)
     }
 }

@@ -14,6 +14,7 @@ use super::coordinator::Coordinator;
 use super::recovery::LOCK_WAIT;
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::table_version::TableVersion;
 
@@ -80,7 +81,9 @@ impl TableVersion {
         }
         Ok(())
     }
+}
 
+impl LocalTable {
     /// Opens a snapshot in which no transaction on this table is half applied. Call this after a read barrier.
     pub(crate) async fn settled_snapshot(&self, ttl_ms: u64) -> Result<Snapshot, TableError> {
         self.check_exists()?;

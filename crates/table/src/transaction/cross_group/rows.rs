@@ -84,7 +84,7 @@ impl FoundRows {
         group.read().await?;
         let (store, mut bytes, mut found) = (group.store(), 0, Vec::new());
         for (table, WantedRows { keys, .. }) in tables.iter().zip(wanted) {
-            let table = table.first_version();
+            let table = table.first_version().here().ok_or(StoreError::Closed)?;
             let rows = Vec::from_iter(keys.iter().map(|(key, _)| (table.id(), Some(key.as_slice()))));
             await_writers(store, &rows).await?;
             let (copy, clock) = (table.copy(), store.clock());

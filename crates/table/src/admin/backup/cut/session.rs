@@ -55,7 +55,7 @@ type Snapshots = Vec<(Candidate, Arc<Snapshot>)>;
 impl Candidate {
     fn new(table: Arc<Table>) -> Self {
         let (shape, schema) = (table.shape(), Arc::clone(&table.schema()));
-        Self { version: table.copy().schema_version(), table, schema, shape }
+        Self { version: table.schema_version(), table, schema, shape }
     }
 
     fn is_local(&self) -> bool {
@@ -71,7 +71,7 @@ impl Candidate {
         let is_locked = admin.is_locked_without_fence(table) || self.is_local() && table.is_write_locked();
         has_schema
             && !is_locked
-            && table.copy().schema_version() == self.version
+            && table.schema_version() == self.version
             && table.check_exists().is_ok()
             && table.is_in_store()
             && !table.has_gone_on()
@@ -166,7 +166,7 @@ impl Admin {
             if of.is_unchanged(self) && (!is_local || is_synced) {
                 let is_unused = is_local
                     && of.table.is_database()
-                    && of.table.size() == 0
+                    && of.table.here().is_some_and(|rows| rows.size() == 0)
                     && of.table.pages(&snapshot).all(|page| page.is_ok_and(|rows| rows.is_empty()));
                 pieces.push(CapturedPiece { definition: definition(&of.schema)?, is_local, is_unused });
                 session.streams.push((!is_unused).then(|| (of.table, Sender::of_snapshot(snapshot))));
@@ -192,7 +192,7 @@ impl LedGroup {
 fn next_page(session: &Mutex<Session>, piece: usize) -> Result<Page, TableError> {
     let (table, mut sender) =
         session.lock().streams.get_mut(piece).and_then(Option::take).ok_or_else(closed)?;
-    let page = sender.take_page(table.first_version());
+    let page = sender.take_page(table.first_version().local()?);
     let (bytes, is_last) = page.map_err(|cause| TableError::reading(table.name(), cause))?;
     if !is_last && let Some(stream) = session.lock().streams.get_mut(piece) {
         *stream = Some((table, sender));

@@ -23,10 +23,14 @@ async fn a_replica_that_cannot_catch_up_does_not_return_its_schema() {
 #[tokio::test(start_paused = true)]
 async fn a_subscription_on_an_isolated_replica_fails() {
     let (table, replica) = replicated_table();
-    let Ok(Reply::Session { id, .. }) = table.open_subscription(false).await else { panic!("no session") };
-    assert!(matches!(table.next_events(id, 0).await, Ok(Reply::Events(events)) if events.is_empty()));
+    let Ok(Reply::Session { id, .. }) = table.local().unwrap().open_subscription(false).await else {
+        panic!("no session")
+    };
+    assert!(
+        matches!(table.local().unwrap().next_events(id, 0).await, Ok(Reply::Events(events)) if events.is_empty())
+    );
     *replica.barrier.lock() = no_quorum();
-    assert!(matches!(table.next_events(id, 1).await, Err(TableError::NoQuorum(_))));
+    assert!(matches!(table.local().unwrap().next_events(id, 1).await, Err(TableError::NoQuorum(_))));
 }
 
 #[tokio::test]
@@ -34,9 +38,9 @@ async fn a_read_follows_a_table_whose_replica_closes_during_the_barrier() {
     let (table, replica) = replicated_table();
     let version: &TableVersion = &table;
     *replica.barrier.lock() = Err(StoreError::Closed);
-    assert_eq!(version.has_left().await, Err(TableError::Store(StoreError::Closed)));
+    assert_eq!(version.caught_up_rows().await.err(), Some(TableError::Store(StoreError::Closed)));
     table.redirect_without_locking(replicated_table().0);
-    assert_eq!(version.has_left().await, Ok(true));
+    assert!(matches!(version.caught_up_rows().await, Ok(None)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -56,10 +60,10 @@ async fn a_routed_read_that_overlaps_a_schema_change_runs_again() {
 #[test]
 fn a_replica_that_was_removed_accepts_no_subscription() {
     let (table, _) = replicated_table();
-    let version: &TableVersion = &table;
-    assert!(version.subscribe_here(Detail::Simple, None).unwrap().is_some());
+    let version = table.local().unwrap();
+    assert!(version.subscribe(Detail::Simple, None).unwrap().is_some());
     table.redirect_without_locking(replicated_table().0);
-    assert!(version.subscribe_here(Detail::Simple, None).unwrap().is_none());
+    assert!(version.subscribe(Detail::Simple, None).unwrap().is_none());
 }
 
 #[test]

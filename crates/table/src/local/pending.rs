@@ -6,14 +6,14 @@ use std::task::{Context, Poll, ready};
 
 use mnemon_store::{Op, OpResult, StoreError};
 
-use super::TableVersion;
+use super::LocalRef;
+use super::LocalTable;
 use super::commits::Answer;
-use crate::table::TableVersionRef;
 
 /// The replica's result.
 type Committed = Pin<Box<dyn Future<Output = Result<OpResult, StoreError>> + Send>>;
 
-/// An operation that [`TableVersion::submit_in_order`] has submitted.
+/// An operation that [`LocalTable::submit_in_order`] has submitted.
 pub enum Submitted {
     /// The result is known. The caller must not report it before it is durable; see
     /// [`Catalog::unsynced`](crate::Catalog::unsynced).
@@ -25,14 +25,14 @@ pub enum Submitted {
 /// The future result of an operation. It is not boxed, so that a caller can embed it in its own future.
 pub struct PendingOp {
     committed: Committed,
-    version: TableVersionRef<'static>,
+    version: LocalRef<'static>,
     /// The written key, if the table may have to evict rows.
     key: Option<Box<[u8]>>,
 }
 
 impl PendingOp {
-    pub(super) fn new(version: &TableVersion, op: &Op<'_>, committed: Committed) -> Self {
-        let key = if version.copy.is_bounded() { op.key().map(Box::from) } else { None };
+    pub(super) fn new(version: &LocalTable, op: &Op<'_>, committed: Committed) -> Self {
+        let key = if version.copy().is_bounded() { op.key().map(Box::from) } else { None };
         Self { committed, version: version.kept(), key }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use mnemon_store::{Row, Scan, Snapshot, Source, Store, TableReplica};
 
+use super::LocalTable;
 use crate::error::TableError;
-use crate::table_version::TableVersion;
 
 /// A part of a table to walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,12 +49,12 @@ pub(crate) trait View {
     fn set_unlimited(&mut self, _is_unlimited: bool) {}
 
     /// The row under these key bytes.
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError>;
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError>;
 
     /// Visits the rows of a span in its order.
     fn walk(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError>;
@@ -77,20 +77,20 @@ impl<'a> SnapshotView<'a> {
         Self { store, snapshot, instead: None }
     }
 
-    fn copy<'c>(&'c self, table: &'c TableVersion) -> &'c TableReplica {
-        self.instead.as_deref().unwrap_or(table.copy())
+    fn copy<'c>(&'c self, table: &'c LocalTable) -> &'c TableReplica {
+        self.instead.as_ref().unwrap_or(table.copy())
     }
 }
 
 impl View for CurrentView<'_> {
     #[inline]
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.0.read(table.copy(), key).map_err(|refused| table.explain(refused))
     }
 
     fn walk(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
@@ -99,13 +99,13 @@ impl View for CurrentView<'_> {
 }
 
 impl View for SnapshotView<'_> {
-    fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
+    fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.store.get_at(self.copy(table), key, self.snapshot).map_err(|refused| table.explain(refused))
     }
 
     fn walk(
         &mut self,
-        table: &TableVersion,
+        table: &LocalTable,
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
@@ -116,7 +116,7 @@ impl View for SnapshotView<'_> {
 /// Visits the rows of a scan until the visitor stops it.
 pub(crate) fn walk_pages(
     store: &Store,
-    table: &TableVersion,
+    table: &LocalTable,
     copy: &TableReplica,
     mut scan: Scan,
     at: Option<&Snapshot>,

@@ -14,7 +14,7 @@ use mnemon_store::op::FieldExpiryStep;
 use mnemon_store::{Applied, Cause, Commit, CommitResult, Op, Outcome, Row, StoreError, TableOp};
 use parking_lot::Mutex;
 
-use super::TableVersion;
+use super::LocalTable;
 
 /// Maximum number of rows that one eviction pass removes from a local table.
 const EVICTION_BATCH: usize = 16;
@@ -61,11 +61,11 @@ impl Removal {
     }
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Evicts rows while the table is over its bounds.
     #[inline]
     pub(crate) fn evict_if_over_limit(&self, near: Option<&[u8]>) {
-        if self.copy.is_over_bounds() {
+        if self.copy().is_over_bounds() {
             self.evict(near.unwrap_or_default());
         }
     }
@@ -73,24 +73,24 @@ impl TableVersion {
     #[cold]
     fn evict(&self, near: &[u8]) {
         // The leader does not know the quota of a follower.
-        if !self.replica.deletes_expired() && !self.copy.has_quota() {
+        if !self.replica().deletes_expired() && !self.copy().has_quota() {
             return;
         }
-        if !self.replica.answers_at_once() {
+        if !self.replica().answers_at_once() {
             return self.propose_evictions(near);
         }
         for _ in 0..EVICTION_BATCH {
-            let Some(row) = self.copy.victim(near) else { return };
+            let Some(row) = self.copy().victim(near) else { return };
             let answer =
-                self.replica.commit_one(&self.copy, self.store().now_ms(), &delete(&row, Cause::Evicted));
+                self.replica().commit_one(self.copy(), self.store().now_ms(), &delete(&row, Cause::Evicted));
             if !matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_))))))) {
                 // The row was written concurrently or the table is write-locked, so return the row to the
                 // eviction policy.
-                self.copy.keep(row.key());
+                self.copy().keep(row.key());
             } else {
-                self.evicted.fetch_add(1, Ordering::Relaxed);
+                self.stored.evicted.fetch_add(1, Ordering::Relaxed);
             }
-            if !self.copy.is_over_bounds() {
+            if !self.copy().is_over_bounds() {
                 return;
             }
         }
@@ -100,9 +100,9 @@ impl TableVersion {
     /// table is usable. O(1) if the table has not been written since the last call.
     pub(crate) fn next_removal_in(&self) -> u64 {
         // Call `next_due_ms` before any early return, because it also starts tracking new writes.
-        let due_ms = self.copy.next_due_ms();
-        let is_under_way = !self.replica.answers_at_once() && !self.removals.0.lock().is_empty();
-        if is_under_way || self.copy.is_over_bounds() || !self.copy.is_open() {
+        let due_ms = self.copy().next_due_ms();
+        let is_under_way = !self.replica().answers_at_once() && !self.stored.removals.0.lock().is_empty();
+        if is_under_way || self.copy().is_over_bounds() || !self.copy().is_open() {
             return 0;
         }
         due_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.store().now_ms()))
@@ -114,20 +114,25 @@ impl TableVersion {
     pub fn expire(&self, limit: usize) -> usize {
         // Evict here too, because a write that had to queue behind a transaction skips its own eviction step.
         self.evict_if_over_limit(None);
-        if !self.replica.deletes_expired() {
-            return self.removals.0.try_lock().map_or(0, |mut removals| self.settle_removals(&mut removals));
+        if !self.replica().deletes_expired() {
+            return self
+                .stored
+                .removals
+                .0
+                .try_lock()
+                .map_or(0, |mut removals| self.settle_removals(&mut removals));
         }
-        if !self.replica.answers_at_once() {
+        if !self.replica().answers_at_once() {
             return self.propose_expired(limit);
         }
         let now_ms = self.store().now_ms();
         let until_ms = self.store().monotonic_ms().saturating_add(EXPIRY_PASS_MS);
         self.evict_excess(until_ms);
         let mut gone = 0;
-        let mut shards: Vec<usize> = (0..self.copy.shard_count()).collect();
+        let mut shards: Vec<usize> = (0..self.copy().shard_count()).collect();
         while !shards.is_empty() && self.store().monotonic_ms() < until_ms {
             shards.retain(|shard| {
-                let due = self.copy.due(*shard, now_ms, limit);
+                let due = self.copy().due(*shard, now_ms, limit);
                 let (mut expired, mut is_purging) = (0, false);
                 for row in due.iter().filter(|row| self.delete_expired(row, now_ms)) {
                     if row.is_expired(now_ms) {
@@ -142,17 +147,17 @@ impl TableVersion {
             });
         }
         if gone > 0 {
-            self.expired.fetch_add(gone as u64, Ordering::Relaxed);
+            self.stored.expired.fetch_add(gone as u64, Ordering::Relaxed);
         }
         gone
     }
 
     /// Evicts until the table is within its bounds, no row can be evicted, or the monotonic time is `until_ms`.
     fn evict_excess(&self, until_ms: u64) {
-        while self.copy.is_over_bounds() && self.store().monotonic_ms() < until_ms {
-            let before = self.evicted.load(Ordering::Relaxed);
+        while self.copy().is_over_bounds() && self.store().monotonic_ms() < until_ms {
+            let before = self.stored.evicted.load(Ordering::Relaxed);
             self.evict(&[]);
-            if self.evicted.load(Ordering::Relaxed) == before {
+            if self.stored.evicted.load(Ordering::Relaxed) == before {
                 return;
             }
         }
@@ -160,21 +165,21 @@ impl TableVersion {
 
     /// Deletes an expired row, or expired fields of a live one. Returns `true` if the commit was applied.
     fn delete_expired(&self, row: &Row, now_ms: u64) -> bool {
-        matches!(self.replica.commit_one(&self.copy, now_ms, &expire(row, now_ms)).ready(), Some(Ok(_)))
+        matches!(self.replica().commit_one(self.copy(), now_ms, &expire(row, now_ms)).ready(), Some(Ok(_)))
     }
 
     /// Proposes enough evictions to bring the table within its limits, allowing for removals already
     /// proposed.
     fn propose_evictions(&self, near: &[u8]) {
         // If another thread holds the lock, leave the eviction to that thread or to the next pass.
-        let Some(mut removals) = self.removals.0.try_lock() else { return };
+        let Some(mut removals) = self.stored.removals.0.try_lock() else { return };
         self.settle_removals(&mut removals);
         let mut rows = removals.iter().map(|removal| removal.keys.len() as u64).sum();
         let mut bytes = removals.iter().map(|removal| removal.bytes).sum();
         while removals.len() < MAX_PENDING_REMOVALS {
             let mut victims = Vec::new();
-            while victims.len() < PROPOSED_EVICTIONS && self.copy.is_over_bounds_without(rows, bytes) {
-                let Some(row) = self.copy.victim(near) else { break };
+            while victims.len() < PROPOSED_EVICTIONS && self.copy().is_over_bounds_without(rows, bytes) {
+                let Some(row) = self.copy().victim(near) else { break };
                 rows += 1;
                 bytes += row.memory() as u64;
                 victims.push(row);
@@ -188,13 +193,13 @@ impl TableVersion {
 
     /// Proposes the deletion of expired rows, unless such a proposal is already pending.
     fn propose_expired(&self, limit: usize) -> usize {
-        let Some(mut removals) = self.removals.0.try_lock() else { return 0 };
+        let Some(mut removals) = self.stored.removals.0.try_lock() else { return 0 };
         let gone = self.settle_removals(&mut removals);
         let is_expiry = |removal: &Removal| removal.cause == Cause::Expired;
         if !removals.iter().any(is_expiry) {
             let now_ms = self.store().now_ms();
-            for shard in 0..self.copy.shard_count() {
-                let due = self.copy.due(shard, now_ms, limit);
+            for shard in 0..self.copy().shard_count() {
+                let due = self.copy().due(shard, now_ms, limit);
                 if !due.is_empty() {
                     removals.push_back(self.propose_removal(&due, Cause::Expired, now_ms));
                 }
@@ -215,7 +220,7 @@ impl TableVersion {
             cause,
             keys: rows.iter().map(|row| row.key().into()).collect(),
             bytes: rows.iter().map(|row| row.memory() as u64).sum(),
-            answer: self.replica.commit(&commit),
+            answer: self.replica().commit(&commit),
         }
     }
 
@@ -228,11 +233,11 @@ impl TableVersion {
             let count = gone.iter().filter(|gone| **gone).count();
             if removal.cause == Cause::Expired {
                 expired += count;
-                self.expired.fetch_add(count as u64, Ordering::Relaxed);
+                self.stored.expired.fetch_add(count as u64, Ordering::Relaxed);
             } else {
-                self.evicted.fetch_add(count as u64, Ordering::Relaxed);
+                self.stored.evicted.fetch_add(count as u64, Ordering::Relaxed);
                 let stayed = removal.keys.iter().zip(gone).filter(|(_, gone)| !gone);
-                stayed.for_each(|(key, _)| self.copy.keep(key));
+                stayed.for_each(|(key, _)| self.copy().keep(key));
             }
             removals.pop_front();
         }

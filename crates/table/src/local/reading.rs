@@ -9,12 +9,12 @@ use mnemon_term::{RecordRef, Term, TermRef};
 use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
+use super::LocalTable;
+use super::view::{Span, View, Walk};
 use crate::error::TableError;
 use crate::object::{Object, first_object, objects, push_objects};
 use crate::query::{Comparison, Pattern, Planner, Route, Spans, Test, equal};
-use crate::table_version::TableVersion;
 use crate::traversal::rows_after;
-use crate::view::{Span, View, Walk};
 
 /// A key range of an `ordered_set`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ impl Default for KeyRange {
 
 pub(crate) fn read(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     key: &Term,
 ) -> Result<Option<Object>, TableError> {
     Ok(row(view, table, key)?.and_then(first_object))
@@ -45,7 +45,7 @@ pub(crate) fn read(
 
 pub(crate) fn lookup(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     key: &Term,
 ) -> Result<Vec<Object>, TableError> {
     Ok(row(view, table, key)?.map(|row| objects(&row)).unwrap_or_default())
@@ -54,7 +54,7 @@ pub(crate) fn lookup(
 /// Reads the row under a key. This is inlined, because an extra call keeps the CPU from prefetching the next
 /// read's row.
 #[inline(always)]
-fn row(view: &mut impl View, table: &TableVersion, key: &Term) -> Result<Option<Row>, TableError> {
+fn row(view: &mut impl View, table: &LocalTable, key: &Term) -> Result<Option<Row>, TableError> {
     match *key {
         // Encode integer keys in place to avoid a copy. See `NumberKey`.
         Term::Int(value) if !table.has_collated_key() => {
@@ -77,7 +77,7 @@ pub(crate) enum Step {
 /// backward steps as forward ones.
 pub(crate) fn step(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     step: Step,
     key: Option<&Term>,
 ) -> Result<Option<Term>, TableError> {
@@ -92,7 +92,7 @@ pub(crate) fn step(
 
 pub(crate) fn range(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     range: &KeyRange,
 ) -> Result<Vec<Object>, TableError> {
     if table.kind() != Kind::OrderedSet {
@@ -112,7 +112,7 @@ pub(crate) fn range(
 /// An atom equals the string with the same characters in every kind of table.
 pub(crate) fn index_read(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     index: &IndexId,
     value: &Term,
 ) -> Result<Vec<Object>, TableError> {
@@ -146,7 +146,7 @@ pub(crate) fn spans_in(source: &Source, spans: Spans, reverse: bool) -> SmallVec
 
 pub(crate) fn match_object(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     pattern: &Pattern,
 ) -> Result<Vec<Object>, TableError> {
     let route =
@@ -160,7 +160,7 @@ pub(crate) fn match_object(
 /// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.
 pub(crate) fn find(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     route: Route,
     (limit, reverse): (Option<usize>, bool),
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
@@ -189,7 +189,7 @@ pub(crate) fn find(
 
 fn find_keys(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     keys: Vec<Vec<u8>>,
     limit: Option<usize>,
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
@@ -210,7 +210,7 @@ fn find_keys(
 
 pub(crate) fn fold<A>(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     start: A,
     mut step: impl FnMut(A, &Object) -> A,
 ) -> Result<A, TableError> {
@@ -227,7 +227,7 @@ pub(crate) fn fold<A>(
 /// Collects the records for which `wanted` holds from spans of one source, in span order.
 pub(crate) fn collect(
     view: &mut impl View,
-    table: &TableVersion,
+    table: &LocalTable,
     spans: &[Span],
     limit: Option<usize>,
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,

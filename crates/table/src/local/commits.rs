@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use mnemon_store::receipts::{Receipt, RequestId};
-use mnemon_store::{
-    Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, StoreError, Unsynced, When,
-};
+use mnemon_store::{Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, Unsynced, When};
 use mnemon_term::RecordRef;
 
-use super::{PendingOp, Submitted, TableVersion};
+use super::{LocalTable, PendingOp, Submitted};
 use crate::error::TableError;
 use crate::prepared::Prepared;
 
 /// The result of an operation. The inner error means that the operation was invalid for the stored value.
 pub(super) type Answer = Result<Result<Outcome, OpError>, TableError>;
 
-impl TableVersion {
+impl LocalTable {
     fn allows(&self, op: &Op<'_>) -> Result<(), TableError> {
         if op.is_read() {
             return self.check_exists();
@@ -25,15 +23,6 @@ impl TableVersion {
             Err(TableError::Damaged { .. }) if matches!(op, Op::Clear) && !self.is_read_only() => Ok(()),
             answer => answer,
         }
-    }
-
-    /// The schema epoch to pass to [`TableVersion::submit_prepared`], which uses it to reject operations
-    /// prepared for an outdated schema. Read it before reading the schema or the access mode. `db0`…`db15`
-    /// have a fixed schema, so operations prepared for them never become outdated.
-    #[must_use]
-    #[inline]
-    pub fn schema_epoch(&self) -> u64 {
-        if self.is_database() { u64::MAX } else { self.store().schema_epoch() }
     }
 
     /// Submits one operation as a separate commit, and evicts rows if the table exceeds its limits. If a
@@ -56,12 +45,9 @@ impl TableVersion {
 
     #[inline]
     fn submit_prepared_now(&self, schema_epoch: u64, op: &Op<'_>) -> Answer {
-        if !self.replica.answers_at_once() {
-            let cause = "`dirty_` writes cannot wait for a quorum, which a replicated table requires; use the async method without the `dirty_` prefix";
-            return Err(TableError::Unsupported { table: self.name(), cause });
-        }
+        self.local_without_quorum()?;
         let given = Precondition::of_epoch(schema_epoch);
-        let result = self.submit_with_precondition(given, self.store().time_for(&self.copy, op), op);
+        let result = self.submit_with_precondition(given, self.store().time_for(self.copy(), op), op);
         result.ready().expect("`answers_at_once` guarantees a ready result")
     }
 
@@ -76,7 +62,7 @@ impl TableVersion {
     }
 
     /// Like `submit_at`, for an operation prepared against the table's schema. `schema_epoch` is the value of
-    /// [`TableVersion::schema_epoch`] before it was prepared.
+    /// [`schema_epoch`](crate::TableVersion::schema_epoch) before it was prepared.
     ///
     /// # Errors
     /// Same as `submit`; `Transforming` if the table's shape has changed since.
@@ -98,7 +84,7 @@ impl TableVersion {
         if let Err(error) = self.allows(op) {
             return Some(Submitted::Done(Err(error)));
         }
-        Some(match self.replica.commit_prepared(&self.copy, given, time_ms, op) {
+        Some(match self.replica().commit_prepared(self.copy(), given, time_ms, op) {
             CommitResult::Later(answer) => Submitted::Pending(PendingOp::new(self, op, answer)),
             CommitResult::Ready(answer) | CommitResult::Unsynced(Unsynced { answer, .. }) => {
                 self.evict_if_over_limit(op.key());
@@ -124,7 +110,7 @@ impl TableVersion {
     ) -> Option<CommitResult<Answer>> {
         self.allows(op).ok()?;
         let commit = Commit::of_op(self.id(), epoch, time_ms, op);
-        let committed = self.retry_queues.submit_after(&self.replica, &commit)?;
+        let committed = self.retry_queues.submit_after(self.replica(), &commit)?;
         let current = self.kept();
         Some(CommitResult::Later(Box::pin(async move {
             let mut applied = committed.await.map_err(|error| current.explain(error))?;
@@ -143,7 +129,7 @@ impl TableVersion {
         if let Err(error) = allowed {
             return CommitResult::Ready(Err(error));
         }
-        match self.replica.commit_prepared(&self.copy, given, time_ms, op) {
+        match self.replica().commit_prepared(self.copy(), given, time_ms, op) {
             CommitResult::Ready(answer) => {
                 self.evict_if_over_limit(op.key());
                 CommitResult::Ready(answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error)))
@@ -170,7 +156,7 @@ impl TableVersion {
     ) -> Result<(), TableError> {
         let schema_epoch = self.schema_epoch().min(schema_epoch);
         let key = self.record_key(record)?;
-        if !Arc::ptr_eq(lease.copy(), &self.copy) {
+        if !Arc::ptr_eq(lease.copy(), self.copy()) {
             // The rows have moved, and writes at the new location do not invalidate the lease.
             return Err(TableError::Conflict);
         }
@@ -188,39 +174,13 @@ impl TableVersion {
         self.flatten_op_error(result).await.map(drop)
     }
 
-    /// Converts a store error to a `TableError` that names this table.
-    pub(crate) fn explain(&self, error: StoreError) -> TableError {
-        match error {
-            StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => self.dropped_error(),
-            // The handle of a dropped table keeps its replica, which may never run or have a quorum again.
-            StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => self.dropped_error(),
-            // The table became read-only after the operation passed its checks.
-            StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
-            // The rows are being rewritten, have just moved, or are about to move.
-            StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
-            StoreError::Loading(_) | StoreError::Damaged { .. } => self.unavailable_error(),
-            StoreError::Duplicate { index, .. } => self.schema().duplicate_error(&index),
-            StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
-            StoreError::Eventual(_) => TableError::eventual(&self.name()),
-            StoreError::Unmergeable(_) => {
-                let cause = "an eventually consistent database cannot merge concurrent writes to lists, sorted sets, \
-                 streams or expiring hash fields; keep them in a database with consistency strong";
-                TableError::Unsupported { table: self.name(), cause }
-            }
-            StoreError::KeyTooLong { bytes, limit, .. } => {
-                TableError::key_too_long(&self.name(), bytes, limit)
-            }
-            other => TableError::from(other),
-        }
-    }
-
     /// Like `submit_prepared`, but converts the operation's own error to `Refused`.
     pub(crate) fn perform(
         &self,
         schema_epoch: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<Outcome, TableError>> {
-        self.flatten_op_error(self.submit_prepared(schema_epoch, self.store().time_for(&self.copy, op), op))
+        self.flatten_op_error(self.submit_prepared(schema_epoch, self.store().time_for(self.copy(), op), op))
     }
 
     /// The synchronous variant of `perform`.

@@ -11,12 +11,12 @@ use std::ops::Bound;
 
 use mnemon_store::{Before, Row, Snapshot, Source};
 
+use super::view::{SnapshotView, Span, View as _, Walk, walk_pages};
+use super::{LocalRef, LocalTable};
 use crate::directory::PARTITIONS_MAX;
 use crate::error::TableError;
 use crate::search::MidCommit;
 use crate::table::{Table, TableVersionRef};
-use crate::table_version::TableVersion;
-use crate::view::{SnapshotView, Span, View as _, Walk, walk_pages};
 
 /// Number of hash bits omitted from a cursor.
 const OMITTED_HASH_BITS: u32 = 11;
@@ -49,7 +49,8 @@ impl Table {
     /// are returned together, so a scan always makes progress. O(count), locking one page at a time.
     ///
     /// # Errors
-    /// `SnapshotExpired` when the state is too old to be read, or belongs to another group.
+    /// `SnapshotExpired` when the state is too old to be read, or belongs to another group; the errors of
+    /// [`local`](crate::TableVersion::local).
     ///
     /// ```
     /// # use mnemon_store::{Expiry, Op, SystemClock, When};
@@ -58,7 +59,7 @@ impl Table {
     /// let table = catalog.database(0);
     /// # let (expiry, when) = (Expiry::Never, When::Always);
     /// # let put = Op::Put { key: b"k"[..].into(), body: b"v"[..].into(), expiry, when, over_bytes_only: false };
-    /// # table.submit(&put).ready();
+    /// # table.local()?.submit(&put).ready();
     /// let scanned = table.hash_scan(State::Present, 0, 10)?;
     /// assert_eq!((scanned.rows.len(), scanned.next), (1, None));
     /// # Ok::<(), mnemon_table::TableError>(())
@@ -101,16 +102,16 @@ impl Table {
 
     /// Returns the table version that holds the rows of `state`. A snapshot must be read from the store that
     /// it was opened on, because commit clocks of different stores are not comparable.
-    fn version_in(&self, state: State<'_>) -> Result<TableVersionRef<'_>, TableError> {
+    fn version_in(&self, state: State<'_>) -> Result<LocalRef<'_>, TableError> {
         match state {
-            State::Present => Ok(TableVersionRef::Here(self)),
+            State::Present => LocalRef::new(TableVersionRef::Here(self)),
             State::Snapshot(snapshot) => self.as_of(snapshot),
             State::InCommit(before, _) => self.as_of(&before.snapshot),
         }
     }
 }
 
-impl TableVersion {
+impl LocalTable {
     /// Like [`Table::scan_each`], with a hint that the visitor needs about `most` rows.
     fn scan_pages(
         &self,
@@ -133,14 +134,12 @@ impl TableVersion {
             }
         }
     }
+}
 
-    /// The cursor position of a key.
-    #[must_use]
-    pub fn place_of(&self, key: &[u8]) -> u64 {
-        let position = self.copy().position(key);
-        let hash = position.first_chunk::<HASH_LEN>().copied().map_or(0, u64::from_be_bytes);
-        (hash >> (OMITTED_HASH_BITS + SPARE_BITS)) << SPARE_BITS
-    }
+/// The cursor of a row with this position in its store.
+pub(super) fn cursor_at(position: &[u8]) -> u64 {
+    let hash = position.first_chunk::<HASH_LEN>().copied().map_or(0, u64::from_be_bytes);
+    (hash >> (OMITTED_HASH_BITS + SPARE_BITS)) << SPARE_BITS
 }
 
 #[cfg(test)]
@@ -176,7 +175,7 @@ mod tests {
         let catalog = catalog();
         let table = catalog.database(0);
         for number in 0..3_000 {
-            table.submit(&put(number)).ready();
+            table.local().unwrap().submit(&put(number)).ready();
         }
         let walk = |count: usize| {
             let (mut from, mut found) = (Some(0), Vec::new());
@@ -205,7 +204,7 @@ mod tests {
         let (narrow, wide) = (group(1), group(512));
         let tables = [local.database(0), narrow.database(0), wide.database(0)];
         for table in &tables {
-            (0..3_000).for_each(|number| drop(table.submit(&put(number)).ready()));
+            (0..3_000).for_each(|number| drop(table.local().unwrap().submit(&put(number)).ready()));
         }
         let mut rows = Vec::new();
         let mut from = Some(0);
@@ -222,14 +221,14 @@ mod tests {
     fn a_scan_misses_no_rows_while_the_table_grows() {
         let catalog = catalog();
         let table = catalog.database(0);
-        (0..2_000).for_each(|number| drop(table.submit(&put(number)).ready()));
+        (0..2_000).for_each(|number| drop(table.local().unwrap().submit(&put(number)).ready()));
         let (mut met, mut from, mut extra) = (BTreeSet::new(), Some(0), 10_000);
         while let Some(place) = from {
             let scanned = table.hash_scan(State::Present, place, 10).unwrap();
             assert!(scanned.rows.len() < 15 && scanned.next.is_none_or(|next| next > place));
             met.extend(keys(&scanned.rows));
             from = scanned.next;
-            (extra..extra + 30).for_each(|number| drop(table.submit(&put(number)).ready()));
+            (extra..extra + 30).for_each(|number| drop(table.local().unwrap().submit(&put(number)).ready()));
             extra += 30;
         }
         assert!((0..2_000_u32).all(|number| met.contains(number.to_string().as_bytes())));
@@ -239,7 +238,7 @@ mod tests {
     fn a_scan_in_a_commit_sees_the_operations_ahead_of_it() {
         let catalog = catalog();
         let table = catalog.database(3);
-        (0..5).for_each(|number| drop(table.submit(&put(number)).ready()));
+        (0..5).for_each(|number| drop(table.local().unwrap().submit(&put(number)).ready()));
         let on_table = |op| TableOp { table: table.id(), op };
         let delete = Op::Delete { key: b"0"[..].into(), cause: Cause::Delete, version: 0 };
         let field = |field: &'static [u8]| (field.into(), b"v"[..].into());
@@ -261,7 +260,7 @@ mod tests {
     fn a_scan_rejects_the_snapshot_of_another_store() {
         let (own, other) = (catalog(), catalog());
         let table = own.database(0);
-        drop(table.submit(&put(1)).ready());
+        drop(table.local().unwrap().submit(&put(1)).ready());
         let applied = other.submit_around(Vec::new(), Vec::new()).ready().unwrap().unwrap();
         let before = applied.before.unwrap();
         for state in [State::Snapshot(&before.snapshot), State::InCommit(&before, 0)] {
@@ -274,7 +273,7 @@ mod tests {
     fn a_cursor_past_the_end_returns_no_rows() {
         let catalog = catalog();
         let table = catalog.database(0);
-        drop(table.submit(&put(1)).ready());
+        drop(table.local().unwrap().submit(&put(1)).ready());
         for place in [1 << 53, u64::MAX] {
             let scanned = table.hash_scan(State::Present, place, 10).unwrap();
             assert!(scanned.rows.is_empty() && scanned.next.is_none());

@@ -3,19 +3,19 @@
 use mnemon_store::{Row, When};
 use mnemon_term::{RecordRef, Term};
 
-use super::writes::{counted, delete_op, removed, stored};
+use super::LocalTable;
+use super::reading::{self, KeyRange, Step};
+use super::view::{CurrentView, View as _};
 use crate::error::TableError;
 use crate::object::Object;
+use crate::operations::writes::{counted, delete_op, removed, stored};
 use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
-use crate::reading::{self, KeyRange, Step};
 use crate::selection;
-use crate::table_version::TableVersion;
-use crate::view::{CurrentView, View as _};
 
 /// Synchronous variants. They do not yield to contended transactions, and multi-row reads use no snapshot.
-impl TableVersion {
-    /// See [`TableVersion::write`].
+impl LocalTable {
+    /// See [`write`](crate::TableVersion::write).
     ///
     /// # Errors
     /// Same as `write`; `Unsupported` if the write needs agreement between replicas.
@@ -23,7 +23,7 @@ impl TableVersion {
         self.put(Self::perform_now, record.into(), self.default_expiry(), When::Always)?.map(drop)
     }
 
-    /// See [`TableVersion::insert_new`].
+    /// See [`insert_new`](crate::TableVersion::insert_new).
     ///
     /// # Errors
     /// Same as `dirty_write`.
@@ -34,7 +34,7 @@ impl TableVersion {
         self.dirty_write_if(record.into(), When::Absent)
     }
 
-    /// See [`TableVersion::write_if`].
+    /// See [`write_if`](crate::TableVersion::write_if).
     ///
     /// # Errors
     /// Same as `dirty_write`.
@@ -42,7 +42,7 @@ impl TableVersion {
         stored(self.put(Self::perform_now, record, self.default_expiry(), when)?)
     }
 
-    /// See [`TableVersion::delete`].
+    /// See [`delete`](crate::TableVersion::delete).
     ///
     /// # Errors
     /// Same as `dirty_write`.
@@ -50,7 +50,7 @@ impl TableVersion {
         removed(self.perform_now(self.schema_epoch(), &delete_op(&self.key(key))))
     }
 
-    /// See [`TableVersion::delete_object`].
+    /// See [`delete_object`](crate::TableVersion::delete_object).
     ///
     /// # Errors
     /// Same as `dirty_write`.
@@ -61,7 +61,7 @@ impl TableVersion {
         removed(self.delete_record(Self::perform_now, record.into())?)
     }
 
-    /// See [`TableVersion::update_counter`].
+    /// See [`update_counter`](crate::TableVersion::update_counter).
     ///
     /// # Errors
     /// Same as `update_counter` and `dirty_write`.
@@ -141,7 +141,7 @@ impl TableVersion {
         reading::step(&mut CurrentView(self.store()), self, step, key)
     }
 
-    /// Like [`TableVersion::range`], without a snapshot.
+    /// Like [`range`](crate::TableVersion::range), without a snapshot.
     ///
     /// # Errors
     /// Same as `range`.
@@ -150,7 +150,7 @@ impl TableVersion {
         reading::range(&mut CurrentView(self.store()), self, range)
     }
 
-    /// Like [`TableVersion::index_read`], without a snapshot.
+    /// Like [`index_read`](crate::TableVersion::index_read), without a snapshot.
     ///
     /// # Errors
     /// Same as `index_read`.
@@ -160,7 +160,7 @@ impl TableVersion {
         reading::index_read(&mut CurrentView(self.store()), self, &attribute, value)
     }
 
-    /// Like [`TableVersion::match_object`], without a snapshot.
+    /// Like [`match_object`](crate::TableVersion::match_object), without a snapshot.
     ///
     /// # Errors
     /// Same as `match_object`.
@@ -169,7 +169,7 @@ impl TableVersion {
         reading::match_object(&mut CurrentView(self.store()), self, pattern)
     }
 
-    /// Like [`TableVersion::select`], without a snapshot.
+    /// Like [`select`](crate::TableVersion::select), without a snapshot.
     ///
     /// # Errors
     /// Same as `select`.

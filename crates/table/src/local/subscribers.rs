@@ -1,0 +1,58 @@
+//! The subscriptions to a replica.
+
+use mnemon_store::event::TableId;
+
+use super::LocalTable;
+use crate::error::TableError;
+use crate::feed::{DEFAULT_QUEUE, Detail, Subscription};
+
+impl LocalTable {
+    /// Subscribes to changes of the rows on this node. Returns `None` if the rows have just moved.
+    pub(crate) fn subscribe(
+        &self,
+        detail: Detail,
+        queue: Option<usize>,
+    ) -> Result<Option<Subscription>, TableError> {
+        self.check_exists()?;
+        let moved = self.subscribing.lock();
+        if *moved {
+            return Ok(None);
+        }
+        self.store().set_subscribed(self.copy(), true);
+        let id: TableId = self.id();
+        let queue = queue.unwrap_or(DEFAULT_QUEUE);
+        let subscription = self.feed.subscribe(id, detail, queue, || self.store().clock());
+        // If the replica has just been removed, its feed may already be closed, and nothing would end this
+        // subscription.
+        if self.has_gone_on() {
+            return Ok(None);
+        }
+        self.check_exists()?;
+        Ok(Some(subscription.gated(self.replica().clone(), self.synced.clone())))
+    }
+
+    /// Transfers the subscriptions to the version that replaces this one. They receive `Lagged` unless it is
+    /// certain that they miss no change.
+    pub(crate) fn hand_over_subscribers(&self, next: &Self) {
+        let mut moved = self.subscribing.lock();
+        *moved = true;
+        if self.copy().is_subscribed() {
+            self.store().set_subscribed(next.copy(), true);
+            // A node applies the logs of different groups independently. At the switch, the old replica may
+            // therefore lack its last commits, and the new one may already have applied later ones.
+            // Within a group, a table is replaced by a transformation or a restore, which send no events.
+            let is_ordered = !self.id().is_shared()
+                && (std::ptr::eq(self.store(), next.store()) || next.schema().belongs_to_main_group());
+            // A move drops expired rows without sending events for them, which different row counts reveal.
+            self.feed.hand_over(self.id(), next.id(), is_ordered && self.size() == next.size());
+        }
+    }
+
+    /// Stops publishing changes once no subscriber is left.
+    pub fn prune_subscribers(&self) {
+        let _one_at_a_time = self.subscribing.lock();
+        if !self.feed.prune(self.id()) && self.copy().is_subscribed() {
+            self.store().set_subscribed(self.copy(), false);
+        }
+    }
+}
