@@ -465,6 +465,25 @@ impl Engine {
         Ok(())
     }
 
+    /// Writes and syncs the appended records. On a full disk it backs off for a few ticks, because each retry
+    /// rewrites all of them.
+    fn write_log(&mut self) -> Result<(), GroupError> {
+        let Some(committer) = self.committer.as_mut().filter(|_| self.ticks >= self.next_write) else {
+            return Ok(());
+        };
+        loop {
+            match committer.step() {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                Err(cause) if cause.is_full() => {
+                    self.next_write = self.ticks + FULL_DISC_TICKS;
+                    return Ok(());
+                }
+                Err(cause) => return Err(cause.into()),
+            }
+        }
+    }
+
     fn send(&mut self, messages: Vec<Message>) {
         let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
         for mut message in messages {

@@ -1,7 +1,7 @@
 //! Changes tables: creates, alters, migrates, repairs, restores and drops them.
 //!
-//! The request path does not use this module. Only the catalog, which owns an [`Admin`], and the dispatcher of requests
-//! from other nodes (`router/remote/serve.rs`) call it.
+//! Reads and writes of rows do not use this module. In this crate, only the catalog, which owns an [`Admin`], and the
+//! dispatcher of requests from other nodes (`router/remote/serve.rs`) call it.
 
 mod allocator;
 mod alter;

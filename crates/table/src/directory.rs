@@ -1,6 +1,7 @@
 //! The directory, which answers "where is this table?".
 //!
-//! A [`Directory`] is an immutable value, so readers take no lock, and all its answers describe the same moment. One
+//! A [`Directory`] is an immutable value, so readers take no lock, and its names, layouts and groups describe one
+//! moment. The nodes of a group and this node's lease are not part of it; those answers come from the cluster. One
 //! [`DirectoryWriter`] at a time applies a change to a copy, and publishes that. Nothing here proposes an entry to a
 //! replicated log.
 //!

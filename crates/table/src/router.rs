@@ -294,7 +294,9 @@ impl Router {
             Outcome::Done | Outcome::Unknown => Next::Finish,
             // Waiting for the move to end does not help, but the replica may have applied it before this node.
             Outcome::Rejected(Rejected::Unsupported) if !matches!(location, Location::Missing(_)) => {
-                let is_current = !(was_moving || self.is_moving(to)) || self.moves.agreed().await.is_ok();
+                let is_current = !(was_moving || self.is_moving(to))
+                    || self.moves.extent_of(to.table()) == Some(Extent::Node)
+                    || self.moves.agreed().await.is_ok();
                 if is_current && call.locate().is_same(&location) { Next::Finish } else { Next::Retry }
             }
             Outcome::Rejected(rejected) => {

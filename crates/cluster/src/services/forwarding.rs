@@ -1,4 +1,4 @@
-//! The cluster as the router sees it.
+//! Forwards the router's calls to other nodes, and passes their calls to this node's front ends.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mnemon::query::{Access, Pattern, Slot};
 use mnemon::testing::TestCluster;
-use mnemon::{Durability, Error, Kind, Node, OnDifference, Record, Setting, TableBuilder, Term};
+use mnemon::{Durability, Kind, Node, OnDifference, Record, Setting, TableBuilder, Term};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,8 @@ async fn a_rebuild_keeps_concurrent_writes_and_never_merges_records() {
                 }
                 false => table.write(&offer(number)).await.map(|()| assert!(model.insert(number))),
             };
-            assert!(matches!(written, Ok(()) | Err(Error::Transforming(_))), "{placement}: {written:?}");
+            assert_eq!(written, Ok(()), "{placement}");
+            tokio::task::yield_now().await;
         }
         rebuild.await.unwrap().unwrap();
         table.write(&offer(9)).await.unwrap();

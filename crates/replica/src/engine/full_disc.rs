@@ -12,8 +12,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::log::Purpose;
 
-use super::{Engine, FULL_DISC_TICKS};
-use crate::error::GroupError;
+use super::Engine;
 use crate::wire::encode_disc_full;
 
 /// Ticks between leadership transfer attempts.
@@ -50,25 +49,6 @@ pub(crate) struct Refusal {
 }
 
 impl Engine {
-    /// Writes and syncs the appended records. On a full disk it backs off for a few ticks, because each retry
-    /// rewrites all of them.
-    pub(super) fn write_log(&mut self) -> Result<(), GroupError> {
-        let Some(committer) = self.committer.as_mut().filter(|_| self.ticks >= self.next_write) else {
-            return Ok(());
-        };
-        loop {
-            match committer.step() {
-                Ok(true) => {}
-                Ok(false) => return Ok(()),
-                Err(cause) if cause.is_full() => {
-                    self.next_write = self.ticks + FULL_DISC_TICKS;
-                    return Ok(());
-                }
-                Err(cause) => return Err(cause.into()),
-            }
-        }
-    }
-
     pub(super) fn handle_disc_full(&mut self, member: u64) {
         self.record_activity();
         self.full_discs.members.insert(member, self.ticks);

@@ -44,6 +44,7 @@ use fence::Fenced;
 use target::Target;
 
 pub(super) use duplicates::Duplicates;
+pub(super) use local::migrate_locally;
 pub use plan::LayoutChange;
 pub(super) use reshaping::Reshaping;
 pub use restoring::{RestoreInto, RowReplacement};

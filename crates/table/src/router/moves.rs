@@ -86,11 +86,14 @@ impl Moves {
         self.has_any() && self.names.lock().contains_key(name)
     }
 
+    pub(crate) fn extent_of(&self, name: &str) -> Option<Extent> {
+        self.has_any().then(|| self.names.lock().get(name).copied())?
+    }
+
     /// Like [`agreed`](Self::agreed), but only if the cluster is moving this table. Other nodes may then already be
     /// writing to its new location.
     pub(crate) async fn agreed_on(&self, name: &str) -> Result<(), TableError> {
-        let is_moving = self.has_any() && self.names.lock().get(name) == Some(&Extent::Cluster);
-        if is_moving { self.agreed().await } else { Ok(()) }
+        if self.extent_of(name) == Some(Extent::Cluster) { self.agreed().await } else { Ok(()) }
     }
 }
 

@@ -6,6 +6,7 @@ use mnemon_control::FormatLevel;
 use mnemon_term::Collation;
 
 use crate::admin::Admin;
+use crate::admin::migration::migrate_locally;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::router::remote::Alteration;
@@ -83,7 +84,7 @@ impl Admin {
         let changing = self.changing.lock().await;
         listed.check_cancelled()?;
         self.directory().user_table(source.name())?.check_schema_is(&source)?;
-        listed.end(self.migrate_locally(changing, schema, &listed).await)
+        listed.end(migrate_locally(&self, changing, schema, &listed).await)
     }
 }
 

@@ -34,7 +34,7 @@ impl Admin {
     ) -> Result<u64, TableError> {
         let old = self.directory().user_table(schema.name())?.newest_handle();
 
-        let mut bulk_load = self.begin_move(changing, schema).await?;
+        let mut bulk_load = self.begin_move(Some(changing), schema).await?;
         listed.begin()?;
         // Wait for running commits and block further writes.
         old.set_version(old.next_schema_version(), true).await?;
@@ -61,7 +61,7 @@ impl Admin {
             let changing = self.changing.lock().await;
             let old = self.directory.get(schema.name())?.newest_handle();
             old.check_schema_is(schema)?;
-            let mut bulk_load = self.begin_move(changing, schema.clone()).await?;
+            let mut bulk_load = self.begin_move(Some(changing), schema.clone()).await?;
             old.set_version(old.next_schema_version(), true).await?;
             if keeps_rows {
                 copy_rows(&old, &mut bulk_load, None, &SchemaJob::default()).await?;

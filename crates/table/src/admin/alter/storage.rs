@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
 
+use crate::admin::migration::migrate_locally;
 use crate::admin::{Admin, LayoutChange};
 use crate::boxed::Boxed;
 use crate::directory::definition;
@@ -77,7 +78,7 @@ impl Admin {
                 if copies_rows(table.schema().storage(), storage) {
                     let schema = table.schema().alter().storage(storage).durability(durability).build();
                     let moved = match schema {
-                        Ok(schema) => admin.migrate_locally(changing, schema, &listed).await,
+                        Ok(schema) => migrate_locally(&admin, changing, schema, &listed).await,
                         Err(refused) => Err(refused),
                     };
                     return listed.end(moved);

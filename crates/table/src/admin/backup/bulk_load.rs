@@ -101,15 +101,16 @@ impl Admin {
                 return self.begin_placed(changing, schema).await;
             }
             let schema = schema.alter().placement(Placement::Local).build()?;
-            self.begin_hidden_load(changing, schema, false).await
+            self.begin_hidden_load(Some(changing), schema, false).await
         })
     }
 
     /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
-    /// old table refer to the new one. The old table must be locked against writes before the load completes.
+    /// old table refer to the new one. The old table must be locked against writes before the load completes. Without `changing`, the
+    /// caller must hold that lock until the load is dropped.
     pub(in crate::admin) async fn begin_move<'c>(
         &'c self,
-        changing: MutexGuard<'c, ()>,
+        changing: Option<MutexGuard<'c, ()>>,
         schema: Schema,
     ) -> Result<BulkLoad<'c>, TableError> {
         self.begin_hidden_load(changing, schema, true).await
@@ -129,7 +130,7 @@ impl Admin {
 
     async fn begin_hidden_load<'c>(
         &'c self,
-        changing: MutexGuard<'c, ()>,
+        changing: Option<MutexGuard<'c, ()>>,
         schema: Schema,
         moves: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
@@ -165,7 +166,7 @@ impl Admin {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load = BulkLoad { admin: self, _changing: Some(changing), table, way, finished: false };
+        let bulk_load = BulkLoad { admin: self, _changing: changing, table, way, finished: false };
         if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.

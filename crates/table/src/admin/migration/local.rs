@@ -14,36 +14,33 @@ use crate::error::TableError;
 use crate::rekeying::Rekeying;
 use crate::schema::Schema;
 
-impl Admin {
-    /// Replaces a local table with a copy that has `schema`. Writes continue, and wait only during the switch.
-    pub(in crate::admin) async fn migrate_locally(
-        &self,
-        changing: MutexGuard<'_, ()>,
-        schema: Schema,
-        listed: &ChangeGuard<'_>,
-    ) -> Result<(), TableError> {
-        let source = &self.directory().user_table(schema.name())?.newest_handle();
-        let (before, progress) = (&Schema::clone(&source.schema()), listed.job());
-        let _moving = self.directory.moving_locally(before.name());
-        let rekeying = Rekeying::between(before, &schema);
-        let load = self.begin_move(changing, schema).await?;
-        listed.begin()?;
-        // Otherwise writes would wait while the indexes are built.
-        load.build_indexes(progress).await?;
-        // The fence is never lifted, because it waits for no other node.
-        let copying = Copying {
-            rekeying,
-            lifted_fences: LIFTED_MAX,
-            ..Copying::new(Target::Table(Box::new(load)), None)
-        };
-        let migration = Migration { admin: self, source, before, progress, attempt: AttemptId(0) };
-        let (Copying { target: Target::Table(mut load), fenced: Some(Fenced::Local(lock)), .. }, _) =
-            migration.fill(copying).await?
-        else {
-            return Err(TableError::Transforming(source.name()));
-        };
-        load.complete(progress).await?;
-        lock.keep();
-        Ok(())
-    }
+/// Replaces a local table with a copy that has `schema`. Writes continue, and wait only during the switch.
+///
+/// The schema lock is released last. Otherwise the end of this move could unlock or unmark the table during the next.
+pub(in crate::admin) async fn migrate_locally(
+    admin: &Admin,
+    _changing: MutexGuard<'_, ()>,
+    schema: Schema,
+    listed: &ChangeGuard<'_>,
+) -> Result<(), TableError> {
+    let source = &admin.directory().user_table(schema.name())?.newest_handle();
+    let (before, progress) = (&Schema::clone(&source.schema()), listed.job());
+    let _moving = admin.directory.moving_locally(before.name());
+    let rekeying = Rekeying::between(before, &schema);
+    let load = admin.begin_move(None, schema).await?;
+    listed.begin()?;
+    // Otherwise writes would wait while the indexes are built.
+    load.build_indexes(progress).await?;
+    // The fence is never lifted, because it waits for no other node.
+    let copying =
+        Copying { rekeying, lifted_fences: LIFTED_MAX, ..Copying::new(Target::Table(Box::new(load)), None) };
+    let migration = Migration { admin, source, before, progress, attempt: AttemptId(0) };
+    let (Copying { target: Target::Table(mut load), fenced: Some(Fenced::Local(lock)), .. }, _) =
+        migration.fill(copying).await?
+    else {
+        return Err(TableError::Transforming(source.name()));
+    };
+    load.complete(progress).await?;
+    lock.keep();
+    Ok(())
 }

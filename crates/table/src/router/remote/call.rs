@@ -87,7 +87,7 @@ impl TableCall {
         let schema = Arc::clone(&self.table.current().schema());
         // A prepared commit was checked against the access mode by its sender only.
         let is_valid = !self.request.depends_on_attributes()
-            || schema.has_records_of(&self.schema)
+            || self.has_valid_records(&schema)
                 && (schema.access() == self.schema.access() || !matches!(*self.request, Request::Commit(_)));
         if !is_valid {
             return Err(TableError::Transforming(self.table.name()));
@@ -97,6 +97,13 @@ impl TableCall {
         } else {
             Some(schema.version())
         })
+    }
+
+    /// Whether the request's records fit `schema`. An unpartitioned table encodes the key of a write itself.
+    fn has_valid_records(&self, schema: &Schema) -> bool {
+        let is_rekeyed = || matches!(*self.request, Request::Write(_)) && !self.to.is_partition();
+        schema.has_records_of(&self.schema)
+            || is_rekeyed() && schema.with_keys_of(&self.schema).has_records_of(&self.schema)
     }
 
     /// Adopts the replica's schema if it differs, and makes errors name the whole table.

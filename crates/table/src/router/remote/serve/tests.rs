@@ -36,7 +36,7 @@ async fn a_subscription_on_an_isolated_replica_fails() {
 #[tokio::test]
 async fn a_read_follows_a_table_whose_replica_closes_during_the_barrier() {
     let (table, replica) = replicated_table();
-    let version: &TableVersion = &table;
+    let version: &crate::TableVersion = &table;
     *replica.barrier.lock() = Err(StoreError::Closed);
     assert_eq!(version.caught_up_rows().await.err(), Some(TableError::Store(StoreError::Closed)));
     table.redirect_without_locking(replicated_table().0);
