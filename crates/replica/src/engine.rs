@@ -41,7 +41,7 @@ use crate::entry::{Proposal, Proposer};
 use crate::error::GroupError;
 use crate::journal::{Journal, ResumePosition};
 use crate::lease::LeaseKeeper;
-use crate::member::{Member, Work, is_leader_message, is_snapshot, is_vote_request};
+use crate::member::{Member, Need, Work, is_leader_message, is_snapshot, is_vote_request};
 use crate::members::{self, MemberChange};
 use crate::proposals::Answer;
 use crate::reads::Reads;
@@ -53,21 +53,22 @@ use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
 use crate::write_hold::SnapshotRequest;
 use announcing::Announcement;
-pub(crate) use driver::Driver;
 use driver::{Runner, fits_in_task};
 use fencing::Fence;
 use full_disc::FullDiscs;
-pub(crate) use full_disc::Refusal;
 use installing::Installing;
 use large_appends::LargeAppends;
 use leader_time::LeaderTime;
-pub use links::Links;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use resending::{Accepted, Sent};
 use thrifty::Delayed;
-pub(crate) use two_voters::FailoverInput;
 use two_voters::TwoVoters;
+
+pub(crate) use driver::Driver;
+pub(crate) use full_disc::Refusal;
+pub use links::Links;
+pub(crate) use two_voters::FailoverInput;
 
 /// Ticks between attempts to write the log on a full disk.
 const FULL_DISC_TICKS: u64 = 4;
@@ -445,7 +446,11 @@ impl Engine {
     /// Appends, sends and queues the output of the Raft library. Any snapshot in `work` must already be
     /// installed.
     fn process_ready(&mut self, work: Work) -> Result<(), GroupError> {
-        let Work { snapshot, record, messages, committed, reads } = work;
+        let Work { snapshot, mut record, messages, committed, reads } = work;
+        // The sole survivor of two voters may take over only if it finds their membership confirmed after a restart.
+        if record.need == Need::Write && !self.machine.has_confirmed_members() {
+            record.need = Need::Sync;
+        }
         self.journal.append(&record)?;
         if snapshot.is_some() || !record.entries.is_empty() {
             *self.context.shared.last.lock() = self.member.log().last_entry();

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::entry::{decode, encode};
 use crate::error::GroupError;
-use crate::member::Record;
+use crate::member::{Need, Record};
 use crate::wire::{HardStateRecord, LogEntry};
 
 /// The group's entries in the log of its directory.
@@ -167,13 +167,16 @@ impl Journal {
     /// # Errors
     /// `Disc` if the log has failed or is closed.
     pub(crate) fn append(&mut self, record: &Record) -> Result<(), GroupError> {
-        if self.is_in_ram() {
-            self.unsynced.push_back((record.number, record.hard.term, None));
+        let Record { number, need, hard: HardStateRecord { term, .. }, .. } = *record;
+        if self.is_in_ram() || need == Need::Nothing {
+            match self.unwritten.back_mut() {
+                Some(last) => last.number = number,
+                None => self.unsynced.push_back((number, term, None)),
+            }
             return Ok(());
         }
         let bytes = self.encode(record.hard, record.entries.iter())?;
-        let Record { number, is_awaited, hard: HardStateRecord { term, .. }, .. } = *record;
-        self.unwritten.push_back(Unwritten { number, term, is_awaited, bytes });
+        self.unwritten.push_back(Unwritten { number, term, is_awaited: need == Need::Sync, bytes });
         self.write()
     }
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use raft::eraftpb::{Entry, HardState, Snapshot};
+use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError, util};
 
 use crate::wire::{HardStateRecord, Voters, raft_snapshot};
@@ -122,6 +122,16 @@ impl MemoryLog {
     /// The entries after `index`.
     pub(crate) fn after(&self, index: u64) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(move |entry| entry.index > index)
+    }
+
+    /// Whether an entry after index `from`, up to `to`, changes the members.
+    pub(crate) fn has_member_change(&self, from: u64, to: u64) -> bool {
+        let place = |index: u64| {
+            usize::try_from(index.saturating_sub(self.before.0)).unwrap_or(usize::MAX).min(self.entries.len())
+        };
+        self.entries
+            .range(place(from)..place(to.max(from)))
+            .any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
     }
 
     /// Whether a member is waiting for a new snapshot.

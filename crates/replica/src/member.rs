@@ -3,7 +3,8 @@
 //!
 //! The library's guarantees depend on these invariants:
 //! - Every record contains the full hard state, even if the library reports no change.
-//! - A follower's or candidate's messages are sent only after their record and all earlier ones are durable.
+//! - A follower's or candidate's messages are sent only after the entries, term and vote of their record and all
+//!   earlier ones are durable. So is the commit index of a membership change.
 //!   A leader's messages are sent immediately, but not before its term is durable. Otherwise a sole voter
 //!   could lose its term in a crash and reuse it.
 //! - Nothing else is called between `ready` and `advance_append_async`.
@@ -30,8 +31,17 @@ pub(crate) struct Record {
     pub(crate) number: u64,
     pub(crate) hard: HardStateRecord,
     pub(crate) entries: Vec<Entry>,
-    /// Whether the record needs a sync. If not, it becomes durable with the next record that does.
-    pub(crate) is_awaited: bool,
+    pub(crate) need: Need,
+}
+
+/// What the log must do with a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// The record changes nothing, but its messages wait for the earlier records.
+    Nothing,
+    /// Only the commit index has changed. It becomes durable with the next record that needs a sync.
+    Write,
+    Sync,
 }
 
 /// A member's pending work, to be done in field order.
@@ -383,12 +393,16 @@ impl Member {
             SnapshotMark { index: metadata.index, term: metadata.term, voters }
         });
         let hard = self.node.raft.hard_state();
-        let record = Record {
-            number,
-            hard: (&hard).into(),
-            entries,
-            is_awaited: ready.must_sync() || !later.is_empty(),
+        let (before, after) = (self.log().hard(), HardStateRecord::from(&hard));
+        let changes_members = || self.log().has_member_change(self.node.raft.raft_log.applied, after.commit);
+        let need = if ready.must_sync() || before != after && changes_members() {
+            Need::Sync
+        } else if before == after {
+            Need::Nothing
+        } else {
+            Need::Write
         };
+        let record = Record { number, hard: after, entries, need };
         let log = self.node.mut_store();
         if let Some(snapshot) = &snapshot {
             log.reset(snapshot.clone());

@@ -11,6 +11,7 @@ mod names;
 mod node;
 mod outdated;
 mod quiescence;
+mod reads;
 mod receipts;
 mod resending;
 mod two_voters;
