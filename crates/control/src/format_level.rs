@@ -58,6 +58,9 @@ impl FormatLevel {
     /// Adds the record of lost data.
     pub const LOSSES: Self = Self(18);
 
+    /// Adds commits with several receipts, and scripts that are forwarded by their digest.
+    pub const BATCHES: Self = Self(18);
+
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use mnemon_store::collection::Hash;
 use mnemon_store::{Collection, Row, Value};
 use mnemon_table::TableError;
-use mnemon_table::router::Outcome;
+use mnemon_table::router::{Outcome, Rejected};
 
 use crate::error_reply;
 use crate::failure::Failure;
@@ -121,6 +121,11 @@ impl Answer {
     /// An error that records whether the command may have been applied. `text` begins with its error code.
     pub(crate) fn failed(failure: Failure, text: impl Into<String>) -> Self {
         Self::Failed(failure, truncated(text.into()).into())
+    }
+
+    /// Whether the command has failed for lack of a quorum or of a reply.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Failed(Failure::Rejected(Rejected::NoQuorum) | Failure::Unknown, _))
     }
 
     /// Whether the command was completed, rejected, or has an unknown outcome.

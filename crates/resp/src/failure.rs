@@ -24,6 +24,8 @@ pub enum Failure {
     Unknown,
     /// Nothing was applied, because the command needs several groups. Sent only in reply to a tracked call.
     CrossGroup,
+    /// Nothing was applied, because the node lacks the script with this digest. Sent from format level 18 on.
+    NoScript,
 }
 
 impl Failure {

@@ -21,12 +21,14 @@ use crate::bounds::Bounds;
 use crate::broker::Broker;
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::keyspace::{Keyspace, KeyspaceEvents};
+use crate::lanes::Lanes;
 use crate::memory::MemoryWatch;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
-use crate::routing::Outbox;
+use crate::routing::{Outbox, RoutedTransaction};
 use crate::script::Scripts;
+use crate::script::batch::Batches;
 use crate::sentinel::Sentinel;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
@@ -120,6 +122,9 @@ pub struct Host {
     pub(crate) sentinel: Option<Sentinel>,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
+    pub(crate) batches: Batches,
+    /// The lanes of commands that use several groups.
+    pub(crate) cross_group_lanes: Lanes<Arc<RoutedTransaction>>,
     /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
     pub(crate) started_ms: u64,
     pub(crate) rng: RandomSource,
@@ -168,6 +173,8 @@ impl Host {
             sentinel: settings.sentinel.map(|name| Sentinel { name, view: Default::default() }),
             pause: Pause::default(),
             scripts: Scripts::default(),
+            batches: Batches::default(),
+            cross_group_lanes: Lanes::default(),
             started_ms: now_ms,
             heartbeat_ms: AtomicU64::new(now_ms),
             created: Instant::now(),

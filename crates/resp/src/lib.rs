@@ -28,6 +28,7 @@ mod eviction_policy;
 mod failure;
 mod host;
 mod keyspace;
+mod lanes;
 mod limit;
 mod memory;
 mod monitor;

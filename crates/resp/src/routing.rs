@@ -27,17 +27,18 @@ use tokio::time::Instant;
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{self, Command, Family, Run, Splitting, flag};
-use crate::failure::is_cross_group;
+use crate::failure::{Failure, is_cross_group};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
 use call::CommandCall;
+use outbox::{BATCHED_BYTES_MAX, FirstAttempt};
+
 pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
-use outbox::{BATCHED_BYTES_MAX, FirstAttempt};
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
 /// The client on whose behalf commands are routed.
@@ -61,7 +62,11 @@ pub(crate) struct Routed {
 
 impl Routed {
     pub(crate) fn new(caller: Caller, command: &'static Command, args: Args<'_>) -> Self {
-        let (command, args) = with_script_source(&caller.host, command, args);
+        // A script's source may be hundreds of times longer than its call, so it is sent only on demand.
+        let (command, args) = match caller.host.catalog.has_batches() {
+            true => (command, args.to_buf()),
+            false => with_script_source(&caller.host, command, args),
+        };
         Self { caller, command, args, needs_first_replica: false }
     }
 
@@ -136,7 +141,17 @@ impl Routed {
                 Ok((replies, _)) if matches!(&replies[..], [(call, answer)] if call.needs_coordinator(answer)) => {
                     run_across_groups(caller.clone(), command, args.as_args()).await
                 }
-                Ok((replies, merge)) => merge.apply(replies),
+                Ok((replies, merge)) => match merge.apply(replies) {
+                    missing @ Answer::Failed(Failure::NoScript, _) => {
+                        match with_script_source(&caller.host, command, args.as_args()) {
+                            (eval, args) if eval.name != command.name => {
+                                Self { command: eval, args, ..self }.run().await
+                            }
+                            _ => missing,
+                        }
+                    }
+                    answer => answer,
+                },
                 Err(answering) => answering.await,
             }
         })

@@ -2,8 +2,9 @@
 //!
 //! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row
 //! that it read, it runs again. After repeated conflicts, writers of those rows wait for it (see
-//! [`mnemon_table::Contender`]).
+//! [`mnemon_table::Contender`]). On a replicated database, scripts on the same keys share a commit (see [`batch`]).
 
+pub(crate) mod batch;
 pub(crate) mod cross_group_rows;
 mod pending_commit;
 mod reach;

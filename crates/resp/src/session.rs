@@ -7,6 +7,7 @@ mod arrival;
 mod aside;
 mod authorization;
 mod backpressure;
+mod batching;
 mod cached_clock;
 mod exec;
 mod following;

@@ -176,10 +176,9 @@ impl<'a> Commit<'a> {
         self.checks.iter().map(Check::table).chain(self.ops.iter().map(|op| op.table)).collect()
     }
 
-    /// The contents of the commit's [`Check::Request`], if it has one.
-    #[must_use]
-    pub fn request(&self) -> Option<(RequestId, &ReplySource)> {
-        self.checks.iter().find_map(|check| match check {
+    /// The contents of each [`Check::Request`]. A batch of scripts has several.
+    pub fn requests(&self) -> impl Iterator<Item = (RequestId, &ReplySource)> {
+        self.checks.iter().filter_map(|check| match check {
             Check::Request { id, reply, .. } => Some((*id, reply)),
             _ => None,
         })

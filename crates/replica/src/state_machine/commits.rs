@@ -61,20 +61,24 @@ impl StateMachine {
         self.commit_with_receipt(to.store, &commit)
     }
 
-    /// Applies a commit, and keeps a receipt if it has a [`Check::Request`].
+    /// Applies a commit, and keeps a receipt for each [`Check::Request`].
     pub(super) fn commit_with_receipt(
         &self,
         store: &Store,
         commit: &Commit<'_>,
     ) -> Result<Applied, StoreError> {
-        let Some((id, reply)) = commit.request() else { return store.commit_agreed(commit) };
-        self.check_request(id)?;
-        let mut receipt = Receipt::before(store, commit, reply);
-        let applied = store.commit_agreed(commit)?;
-        if *reply == ReplySource::Outcomes {
-            receipt.outcomes.clone_from(&applied.outcomes);
+        let mut receipts = Vec::new();
+        for (id, reply) in commit.requests() {
+            self.check_request(id)?;
+            receipts.push((id, Receipt::before(store, commit, reply)));
         }
-        store.receipts.insert(id, receipt);
+        let applied = store.commit_agreed(commit)?;
+        for (id, mut receipt) in receipts {
+            if receipt.reply == ReplySource::Outcomes {
+                receipt.outcomes.clone_from(&applied.outcomes);
+            }
+            store.receipts.insert(id, receipt);
+        }
         Ok(applied)
     }
 

@@ -248,7 +248,7 @@ impl StateMachine {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? };
         let claims = Claims::of(&commit);
         let tables = self.admit(id, &commit, &claims)?;
-        if (!prepared.is_empty() || commit.request().is_some()) && self.transactions.is_aborted(id) {
+        if (!prepared.is_empty() || commit.requests().next().is_some()) && self.transactions.is_aborted(id) {
             return Err(StoreError::Cancelled);
         }
         let applied = self.commit_with_receipt(store, &commit)?;

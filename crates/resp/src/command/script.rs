@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use super::argument::{arg, integer, is};
+use super::channel::help;
+use super::entry::Subcommand;
 use crate::answer::Answer;
-use crate::command::argument::{arg, integer, is};
-use crate::command::channel::help;
-use crate::command::entry::Subcommand;
 use crate::error_reply;
+use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::script::CachedScript;
@@ -53,8 +54,8 @@ pub(crate) fn parse_script_call(host: &Host, args: Args<'_>) -> Result<ScriptCal
     let name = args.name();
     let by_digest = is("EVALSHA", name) || is("EVALSHA_RO", name);
     let known = if by_digest {
-        let missing = Answer::error("NOSCRIPT No matching script. Please use EVAL.");
-        host.scripts.find(arg(args, 1)).ok_or(missing)?
+        let missing = || Answer::failed(Failure::NoScript, "NOSCRIPT No matching script. Please use EVAL.");
+        host.scripts.find(arg(args, 1)).ok_or_else(missing)?
     } else {
         host.scripts.compile_and_cache(arg(args, 1), false).map_err(refused)?
     };

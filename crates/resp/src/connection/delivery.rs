@@ -3,7 +3,6 @@
 
 use std::io;
 
-use mnemon_table::router::Rejected;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
@@ -12,7 +11,6 @@ use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::client_handle::CloseReason;
 use crate::command::aside;
-use crate::failure::Failure;
 use crate::protocol::Reply;
 use crate::session::Session;
 
@@ -48,9 +46,7 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
         // If the buffer is empty, these bytes are moved into it without copying.
         Answer::Encoded(bytes) => (bytes.len(), bytes.len() >= LONG && output.len() > 0),
         Answer::Reply(Reply::Array(parts)) => (0, parts.len() >= LONG_ARRAY),
-        Answer::Failed(Failure::Rejected(Rejected::NoQuorum) | Failure::Unknown, _)
-            if bounds.disconnect_on_outage =>
-        {
+        answer if bounds.disconnect_on_outage && answer.is_outage() => {
             session.client_handle().order(CloseReason::Outage);
             return EncodeResult::Disconnect;
         }

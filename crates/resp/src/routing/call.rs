@@ -44,12 +44,13 @@ impl CommandCall {
     /// Whether a reply means that the call's scripts need other partitions, so that this node must run them as a
     /// transaction across groups.
     pub(super) fn needs_coordinator(&self, answer: &Answer) -> bool {
-        let has_steps =
-            |args: &ArgsBuf| find(args.as_args().name()).is_some_and(|command| command.run.has_steps());
-        is_cross_group(answer)
-            && self.to.is_partition()
-            && !self.caller.speaks_cluster
-            && self.commands.iter().any(has_steps)
+        is_cross_group(answer) && self.to.is_partition() && !self.caller.speaks_cluster && self.has_steps()
+    }
+
+    fn has_steps(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|args| find(args.as_args().name()).is_some_and(|command| command.run.has_steps()))
     }
 
     fn can_be_tracked(&self) -> bool {
@@ -108,7 +109,8 @@ impl Call for CommandCall {
             {
                 let answer = self.send(&peer, &address, Some(&message)).await?;
                 // A tracked call cannot commit in another group, as a script may need to after `SELECT`.
-                if !is_cross_group(&answer) || self.needs_coordinator(&answer) {
+                let can_run_here = self.needs_first_replica && self.has_steps();
+                if !is_cross_group(&answer) || self.needs_coordinator(&answer) || can_run_here {
                     return Some(answer);
                 }
             }

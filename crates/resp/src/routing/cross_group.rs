@@ -3,11 +3,15 @@
 //! They run on this node, in a [`Workspace`] over fetched rows, and then commit atomically in all groups. After a
 //! conflict, the rows are locked and the commands run again.
 
+mod batch;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use mnemon_script::{ScriptError, Stop};
 use mnemon_table::cross_group::{Contention, CrossGroupAttempt, WatchedKey};
 use mnemon_table::router::Destination;
 use mnemon_table::{Catalog, TableError, database_number};
@@ -15,9 +19,11 @@ use tokio::time::Instant;
 
 use super::{Caller, RoutedTransaction, Tokens, tables_to_reach, watched_key};
 use crate::answer::Answer;
-use crate::command::{Command, Context, Family, Run};
+use crate::command::{Command, Context, Family, Run, flag};
+use crate::lanes::Footprint;
 use crate::protocol::{Args, Reply};
-use crate::script::cross_group_rows::{CrossGroupRows, Interruption, WHOLE_TABLE};
+use crate::script::cross_group_rows::{CrossGroupRows, Interruption, WHOLE_TABLE, WantedRows};
+use crate::script::run::{MAX_RUN_TIME, refused};
 use crate::script::workspace::{Messages, Workspace};
 use crate::session::{PendingReply, ScriptContext};
 
@@ -44,14 +50,18 @@ pub(crate) fn needs_two_phase_commit(
     used.iter().try_for_each(|to| catalog.directory().check_transactional(to.table())).map(|()| true)
 }
 
-/// Runs one command or script as a transaction over several groups.
+/// Runs one command or script as a transaction over several groups. Scripts and pops on the same keys share one.
 pub(crate) fn run_across_groups(caller: Caller, command: &'static Command, args: Args<'_>) -> PendingReply {
-    let (database, mut transaction) = (caller.database, RoutedTransaction::new(caller, Tokens::new()));
-    transaction.push(command, args, database);
+    let is_batched = !command.has(flag::READONLY)
+        && (command.run.has_steps() || matches!(command.family, Family::List | Family::SortedSet));
+    let (host, database) = (caller.host.clone(), caller.database);
+    let footprint = Footprint::of(command, args, database).filter(|_| is_batched);
+    let commands = vec![(command, args.to_buf(), database)];
+    let transaction = Arc::new(RoutedTransaction { caller, watches: Tokens::new(), commands });
     Box::pin(async move {
-        match transaction.run_across_groups().await {
-            Ok(mut answers) => answers.pop().unwrap_or(Answer::NULL),
-            Err(refusal) => refusal,
+        match footprint {
+            Some(footprint) => host.cross_group_lanes.run(transaction, footprint, batch::drive).await,
+            None => batch::only_reply(transaction.commit_alone().await),
         }
     })
 }
@@ -73,73 +83,126 @@ impl Caller {
     }
 }
 
+/// The position of the transaction that is to blame, if that is known, and the reason.
+type Blamed<T> = (Option<usize>, T);
+
+/// Runs transactions in order, and commits them as one. Only a single transaction may watch keys.
+///
+/// # Errors
+/// The reply to a failure, or `None` for a script that has run for longer than `within`.
+async fn commit_together(
+    all: Arc<[Arc<RoutedTransaction>]>,
+    within: Duration,
+) -> Result<Vec<Vec<Answer>>, Blamed<Option<Answer>>> {
+    let commands = || all.iter().flat_map(|transaction| &transaction.commands);
+    let mut on_thread =
+        commands().count() > MAX_INLINE_COMMANDS || commands().any(|(command, ..)| command.run.has_steps());
+    let watched = all[0]
+        .watches
+        .iter()
+        .map(|((_, key), token)| watched_key(key, token).filter(|of| of.table.is_shared()));
+    let watched: Vec<_> = watched.collect::<Option<_>>().ok_or((None, Some(Reply::NullArray.into())))?;
+    let (catalog, mut contention, mut first_failure) =
+        (&all[0].caller.host.catalog, Contention::default(), None);
+    loop {
+        let cause = match attempt(&all, &watched, &mut contention, (on_thread, within)).await {
+            Ok(answers) => return Ok(answers),
+            Err((culprit, Interruption::Refused(answer))) => return Err((culprit, Some(answer))),
+            Err((_, Interruption::Failed(cause))) => cause,
+            Err((culprit, Interruption::TooSlow)) => return Err((culprit, None)),
+            Err((_, Interruption::NeedsThread)) => {
+                on_thread = true;
+                continue;
+            }
+        };
+        let since = *first_failure.get_or_insert_with(Instant::now);
+        contention
+            .await_retry(catalog, cause, since)
+            .await
+            .map_err(|cause| (None, Some(Answer::refused(&cause))))?;
+    }
+}
+
+async fn attempt(
+    all: &Arc<[Arc<RoutedTransaction>]>,
+    watched: &[WatchedKey],
+    contention: &mut Contention,
+    (on_thread, within): (bool, Duration),
+) -> Result<Vec<Vec<Answer>>, Blamed<Interruption>> {
+    let (host, failed) = (&all[0].caller.host, |cause: TableError| (None, cause.into()));
+    let begun = CrossGroupAttempt::begin(host.catalog.clone(), contention).await.map_err(failed)?;
+    let mut rows = CrossGroupRows::new(begun, on_thread);
+    let (mut rows, result) = match prefetch(all, &mut rows, watched).await {
+        Err(cause) => (rows, Err((None, cause))),
+        Ok(()) if rows.may_block => {
+            let all = all.clone();
+            let running = mnemon_platform::spawn_blocking(move || execute(&all, rows, within));
+            running.await.map_err(|stopped| failed(TableError::Aborted(stopped.to_string())))?
+        }
+        Ok(()) => execute(all, rows, within),
+    };
+    let committed = async {
+        let (answers, messages): (_, Vec<Messages>) = result?.into_iter().unzip();
+        rows.attempt.commit(watched, contention).await.map_err(failed)?;
+        messages.into_iter().for_each(|messages| messages.publish(host));
+        Ok(answers)
+    };
+    let committed = committed.await;
+    committed.inspect_err(|_| rows.attempt.abandon(contention))
+}
+
+/// Checks the watched keys, and fetches the rows that the commands name.
+async fn prefetch(
+    all: &[Arc<RoutedTransaction>],
+    rows: &mut CrossGroupRows,
+    watched: &[WatchedKey],
+) -> Result<(), Interruption> {
+    match rows.attempt.check_watched(watched).await {
+        Err(TableError::Conflict) => return Err(Interruption::Refused(Reply::NullArray.into())),
+        checked => checked?,
+    }
+    let mut wanted = Vec::new();
+    for transaction in all {
+        wanted.extend(transaction.wanted_rows(rows).await?);
+    }
+    rows.attempt.fetch(wanted).await?;
+    rows.may_block |= rows.attempt.has_large_rows();
+    Ok(())
+}
+
+fn execute(
+    all: &[Arc<RoutedTransaction>],
+    mut rows: Box<CrossGroupRows>,
+    within: Duration,
+) -> (Box<CrossGroupRows>, Result<Vec<Executed>, Blamed<Interruption>>) {
+    let mut executed = Vec::with_capacity(all.len());
+    for (index, transaction) in all.iter().enumerate() {
+        let result;
+        (rows, result) = transaction.execute(rows, within);
+        match result {
+            Ok(result) => executed.push(result),
+            Err(cause) => return (rows, Err((Some(index), cause))),
+        }
+    }
+    (rows, Ok(executed))
+}
+
 impl RoutedTransaction {
     /// Like [`run`](Self::run), for commands on any strong replicated tables.
     pub(crate) fn run_across_groups(self) -> Pin<Box<dyn Future<Output = Replies> + Send>> {
-        let is_quick = |(command, ..): &(&Command, _, _)| !command.run.has_steps();
-        let mut on_thread = self.commands.len() > MAX_INLINE_COMMANDS || !self.commands.iter().all(is_quick);
-        Box::pin(async move {
-            let watched = self
-                .watches
-                .iter()
-                .map(|((_, key), token)| watched_key(key, token).filter(|of| of.table.is_shared()));
-            let watched: Vec<_> = watched.collect::<Option<_>>().ok_or(Reply::NullArray)?;
-            let (this, mut contention, mut first_failure) = (Arc::new(self), Contention::default(), None);
-            loop {
-                let cause = match this.attempt(&watched, &mut contention, on_thread).await {
-                    Ok(answers) => return Ok(answers),
-                    Err(Interruption::Refused(answer)) => return Err(answer),
-                    Err(Interruption::Failed(cause)) => cause,
-                    Err(Interruption::NeedsThread) => {
-                        on_thread = true;
-                        continue;
-                    }
-                };
-                let (catalog, since) =
-                    (&this.caller.host.catalog, *first_failure.get_or_insert_with(Instant::now));
-                contention
-                    .await_retry(catalog, cause, since)
-                    .await
-                    .map_err(|cause| Answer::refused(&cause))?;
-            }
-        })
+        Box::pin(Arc::new(self).commit_alone())
     }
 
-    async fn attempt(
-        self: &Arc<Self>,
-        watched: &[WatchedKey],
-        contention: &mut Contention,
-        on_thread: bool,
-    ) -> Result<Vec<Answer>, Interruption> {
-        let mut rows = CrossGroupRows::new(
-            CrossGroupAttempt::begin(self.caller.host.catalog.clone(), contention).await?,
-            on_thread,
-        );
-        let (mut rows, result) = match self.prefetch(&mut rows, watched).await {
-            Err(cause) => (rows, Err(cause)),
-            Ok(()) if rows.may_block => {
-                let this = self.clone();
-                let running = mnemon_platform::spawn_blocking(move || this.execute(rows));
-                running.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?
-            }
-            Ok(()) => self.execute(rows),
-        };
-        let committed = async {
-            let (answers, messages) = result?;
-            rows.attempt.commit(watched, contention).await?;
-            messages.publish(&self.caller.host);
-            Ok(answers)
-        };
-        let committed = committed.await;
-        committed.inspect_err(|_| rows.attempt.abandon(contention))
+    async fn commit_alone(self: Arc<Self>) -> Replies {
+        let replies = commit_together([self].into(), MAX_RUN_TIME).await;
+        let mut replies = replies.map_err(|(_, refusal)| {
+            refusal.unwrap_or_else(|| refused(ScriptError::Stopped(Stop::TimedOut)))
+        })?;
+        Ok(replies.swap_remove(0))
     }
 
-    /// Checks the watched keys, and fetches the rows that the commands name.
-    async fn prefetch(&self, rows: &mut CrossGroupRows, watched: &[WatchedKey]) -> Result<(), Interruption> {
-        match rows.attempt.check_watched(watched).await {
-            Err(TableError::Conflict) => return Err(Interruption::Refused(Reply::NullArray.into())),
-            checked => checked?,
-        }
+    /// Adds the tables that the commands name to an attempt, and returns the rows that they name.
+    async fn wanted_rows(&self, rows: &mut CrossGroupRows) -> Result<WantedRows, Interruption> {
         let (host, mut tables, mut wanted) = (&self.caller.host, BTreeSet::new(), Vec::new());
         for (command, args, database) in &self.commands {
             if command.family == Family::Table {
@@ -160,23 +223,27 @@ impl RoutedTransaction {
                 );
             }
         }
-        rows.attempt.fetch(wanted).await?;
-        rows.may_block |= rows.attempt.has_large_rows();
-        Ok(())
+        Ok(wanted)
     }
 
-    fn execute(&self, rows: Box<CrossGroupRows>) -> (Box<CrossGroupRows>, Result<Executed, Interruption>) {
+    fn execute(
+        &self,
+        rows: Box<CrossGroupRows>,
+        within: Duration,
+    ) -> (Box<CrossGroupRows>, Result<Executed, Interruption>) {
         let base = self.caller.cross_group_context();
         let mut workspace = Workspace::new(&self.caller.host, &base, 0).with_rows(rows);
         let answers = self.commands.iter().map(|(command, args, database)| {
             workspace.return_to(*database);
             match command.run {
-                Run::Script(_) => workspace.run_script(args.as_args()),
+                Run::Script(_) => workspace.run_script(args.as_args(), within),
                 _ => Ok(workspace.run_allowed(command, args.as_args())),
             }
         });
         let (answers, mut rows) = (answers.collect::<Replies>(), workspace.take_rows());
-        let result = rows.interruption.take().map_or(answers.map_err(Interruption::Refused), Err);
+        let too_slow = workspace.is_too_slow.then_some(Interruption::TooSlow);
+        let result =
+            rows.interruption.take().or(too_slow).map_or(answers.map_err(Interruption::Refused), Err);
         (rows, result.map(|answers| (answers, workspace.take_messages())))
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, Either, join_all};
-use mnemon_table::router::Protocol;
+use mnemon_table::router::{Outcome, Protocol, Rejected};
 use mnemon_table::{LocalTable, Table, TableError};
 
 use super::call::CommandCall;
@@ -42,9 +42,12 @@ impl Host {
             let limit = max_bytes.saturating_sub(ERRORS_BYTES);
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
                 let (start, version) = (message.len(), call.caller.version);
-                // The sender of an untracked call may run a version that lacks this failure.
+                // The sender may run a version that lacks these failures.
                 let answer = match answer {
                     Some(Answer::Failed(Failure::CrossGroup, text)) if call.request.is_none() => {
+                        Some(Answer::failure(text.into()))
+                    }
+                    Some(Answer::Failed(Failure::NoScript, text)) if !self.catalog.has_batches() => {
                         Some(Answer::failure(text.into()))
                     }
                     other => other,
@@ -155,8 +158,14 @@ fn needs_sync(table: &Table) -> bool {
     !table.is_shared() && table.is_synced()
 }
 
-/// Rejects a read whose rows left this node while it ran, because its result may be stale.
+/// Rejects a read whose rows left this node while it ran, because its result may be stale. If only the replica has
+/// left, a rejection says so, and the sender tries another replica instead of waiting for the end of a move.
 fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
+    if matches!(answer.outcome(), Outcome::Rejected(Rejected::Locked))
+        && let Err(cause @ TableError::NoCopy { .. }) = table.local()
+    {
+        return Answer::refused(&cause);
+    }
     if call.only_reads && (table.is_remote() || table.is_superseded()) { moved(call) } else { answer }
 }
 

@@ -27,6 +27,8 @@ pub(crate) enum Interruption {
     Refused(Answer),
     /// A command has to wait for another node, which it may not do on this thread.
     NeedsThread,
+    /// A script has exceeded the time that it has in a batch.
+    TooSlow,
 }
 
 impl From<TableError> for Interruption {

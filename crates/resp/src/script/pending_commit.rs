@@ -69,8 +69,8 @@ impl PendingCommit {
         self.may_be_stale = true;
     }
 
-    pub(super) fn has_writes(&self) -> bool {
-        !self.ops.is_empty()
+    pub(super) fn writes(&self) -> usize {
+        self.ops.len()
     }
 
     /// Commits if all rows that were read are unchanged and the checks in `further` pass.

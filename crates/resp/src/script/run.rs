@@ -1,6 +1,7 @@
 //! Runs a script, retrying until its commit succeeds.
 
 use std::borrow::Cow;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use smallvec::SmallVec;
 use super::workspace::{Messages, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
-use crate::command::find;
 use crate::command::script::ScriptCall;
+use crate::command::{Command, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
@@ -24,19 +25,28 @@ use crate::session::{PendingReply, ScriptContext, TOO_MANY_CONFLICTS};
 /// Maximum run time of a script.
 pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);
 /// Maximum run time on an I/O thread. A script that takes longer restarts on a blocking thread.
-const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
+pub(super) const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
 /// Maximum number of attempts on an I/O thread.
 const QUICK_ATTEMPTS: usize = 8;
 /// Maximum number of attempts by a read-only command to see a consistent state.
 const READER_ATTEMPTS: usize = 4;
 /// Maximum number of conflicting attempts before a script fails.
-const ATTEMPTS: usize = 1_000;
+pub(super) const ATTEMPTS: usize = 1_000;
 
 /// A script, or a built-in command such as `SORT`, that reads and writes in several steps.
 pub(crate) enum Work {
     Script(ScriptCall),
     /// A built-in command.
     Steps(fn(&mut Workspace<'_>, Args<'_>) -> Answer),
+}
+
+impl Work {
+    pub(crate) fn may_write(&self, command: &Command) -> bool {
+        match self {
+            Self::Script(call) => call.may_write && call.known.script.writes(),
+            Self::Steps(_) => command.has(flag::WRITE),
+        }
+    }
 }
 
 /// One invocation of a `Work`.
@@ -54,6 +64,13 @@ pub(crate) enum Attempt {
     Submitted(CommitResult<Result<Applied, TableError>>, Answer, Messages),
     /// The attempt is too slow for this thread.
     TooLong,
+}
+
+impl Attempt {
+    /// An attempt whose commit was refused.
+    pub(super) fn failed(cause: TableError) -> Self {
+        Self::Submitted(CommitResult::Ready(Err(cause)), Answer::NULL, Messages::default())
+    }
 }
 
 /// The error reply for a script that failed.
@@ -87,7 +104,7 @@ pub(crate) fn run_in(
     let words: SmallVec<[&[u8]; 8]> = request.skip(3).iter().collect();
     let words = words.split_at((*keys).min(words.len()));
     let mut interpreter = scripts.interpreter()?;
-    let signals = (within > MAX_INLINE_RUN_TIME).then(|| interpreter.signals().clone());
+    let signals = (within >= MAX_RUN_TIME).then(|| interpreter.signals().clone());
     if let Some(signals) = &signals {
         scripts.running.lock().push(signals.clone());
     }
@@ -118,37 +135,47 @@ impl Run<'_> {
     ) -> Attempt {
         let within = if contender.is_some() { MAX_RUN_TIME } else { MAX_INLINE_RUN_TIME };
         let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
-        workspace.is_on_io_thread = within <= MAX_INLINE_RUN_TIME;
-        let call = match &self.work {
-            Work::Script(call) => call,
-            Work::Steps(steps) => {
-                let answer = steps(&mut workspace, request);
-                if workspace.needs_blocking_thread {
-                    return Attempt::TooLong;
-                }
-                if lost >= READER_ATTEMPTS && !workspace.has_written() {
-                    // The rows keep changing, so return the values as read, without validation.
-                    return Attempt::Answered(answer);
-                }
-                let submitted = workspace.submit(contender, Vec::new(), || answer.clone());
-                return Attempt::Submitted(submitted, answer, workspace.take_messages());
-            }
+        let answer = match self.execute(request, &mut workspace, within) {
+            Continue(answer) => answer,
+            Break(ended) => return ended,
         };
-        let answer = match run_in(&self.host.scripts, call, request, within, &mut workspace) {
-            _ if workspace.needs_blocking_thread => return Attempt::TooLong,
-            Ok(value) => reply::answer_of(value),
-            // As in Redis, writes made before the error are kept.
-            Err(ScriptError::Raised(text)) => Answer::RawError(text),
-            Err(ScriptError::Stopped(Stop::TimedOut)) if within <= MAX_INLINE_RUN_TIME => {
-                return Attempt::TooLong;
-            }
-            Err(error) => return Attempt::Answered(refused(error)),
-        };
+        if matches!(self.work, Work::Steps(_)) && lost >= READER_ATTEMPTS && !workspace.has_written() {
+            // The rows keep changing, so return the values as read, without validation.
+            return Attempt::Answered(answer);
+        }
         let submitted = workspace.submit(contender, Vec::new(), || answer.clone());
         Attempt::Submitted(submitted, answer, workspace.take_messages())
     }
 
-    fn is_long(&self) -> bool {
+    /// Returns the reply that holds if the workspace commits. Otherwise the attempt has ended, and must not commit.
+    pub(super) fn execute(
+        &self,
+        request: Args<'_>,
+        workspace: &mut Workspace<'_>,
+        within: Duration,
+    ) -> ControlFlow<Attempt, Answer> {
+        workspace.must_be_quick = within < MAX_RUN_TIME;
+        let result = match &self.work {
+            Work::Script(call) => {
+                run_in(&self.host.scripts, call, request, within, workspace).map(reply::answer_of)
+            }
+            Work::Steps(steps) => Ok(steps(workspace, request)),
+        };
+        match result {
+            _ if workspace.is_too_slow => Break(Attempt::TooLong),
+            Ok(answer) => Continue(answer),
+            // As in Redis, writes made before the error are kept.
+            Err(ScriptError::Raised(text)) => Continue(Answer::RawError(text)),
+            Err(ScriptError::Stopped(Stop::TimedOut)) if workspace.must_be_quick => Break(Attempt::TooLong),
+            Err(error) => Break(Attempt::Answered(refused(error))),
+        }
+    }
+
+    pub(super) fn into_owned(self) -> Run<'static> {
+        Run { host: Cow::Owned(self.host.into_owned()), base: self.base.into_owned(), work: self.work }
+    }
+
+    pub(super) fn is_long(&self) -> bool {
         matches!(&self.work, Work::Script(call) if call.known.is_long.load(Ordering::Relaxed))
     }
 
@@ -177,9 +204,7 @@ impl Run<'_> {
                 }
             }
         }
-        let run =
-            Run { host: Cow::Owned(self.host.into_owned()), base: self.base.into_owned(), work: self.work };
-        Err(Box::pin(run.finish(request.to_buf(), first)))
+        Err(Box::pin(self.into_owned().finish(request.to_buf(), first)))
     }
 }
 
@@ -211,7 +236,7 @@ impl Run<'static> {
 
     /// Runs the script on blocking threads until it completes. `first` is an attempt that is already in
     /// flight.
-    async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
+    pub(super) async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
         if let Some(first) = first
             && let Some(answer) = self.settle(&request, first).await
         {

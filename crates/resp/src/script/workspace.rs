@@ -5,9 +5,10 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon_channels::Kind;
-use mnemon_script::ScriptError;
+use mnemon_script::{ScriptError, Stop};
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::{Contender, Table, TableError};
 use tokio::runtime::Handle;
@@ -36,6 +37,10 @@ const TOO_LARGE: Answer =
 
 /// Maximum total bytes that the commands may write. The writes are buffered until the commit.
 const MAX_WRITE_BYTES: usize = 1 << 30;
+/// The maximum size of a script's reply in the log.
+const STORED_REPLY_BYTES: usize = 64 << 10;
+/// Likewise for a command such as a pop, whose reply may be the only copy of an element.
+const STORED_ELEMENT_BYTES: usize = 64 << 20;
 
 /// Runs commands on behalf of a client and collects their effects.
 pub(crate) struct Workspace<'h> {
@@ -45,25 +50,42 @@ pub(crate) struct Workspace<'h> {
     /// Created for commands that need a session, and to check the permissions of restricted users.
     session: Option<Box<Session>>,
     commit: PendingCommit,
+    /// The number of writes that `commit` had from other workspaces.
+    earlier_writes: usize,
     /// Messages to publish once the commit succeeds.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
     /// The protocol version of the current command's reply.
     version: Version,
     /// Total size of the write commands.
     bytes: usize,
+    /// The maximum size of the reply in a receipt.
+    stored_reply_bytes: usize,
+
+    /// A local database that a tracked call has selected.
+    local_database: Option<String>,
     /// Whether the commands come from a script, in which some are not allowed.
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
-    /// Whether the commands run on an I/O thread, where slow work would delay other clients.
-    pub(crate) is_on_io_thread: bool,
-    /// Whether a command has found that it is too slow for an I/O thread.
-    pub(crate) needs_blocking_thread: bool,
+    /// Whether slow work would delay other clients, as on an I/O thread or in a batch.
+    pub(crate) must_be_quick: bool,
+    /// Whether a command or script must run again, on its own thread and without others.
+    pub(crate) is_too_slow: bool,
 }
 
 impl<'h> Workspace<'h> {
     pub(crate) fn new(host: &'h Arc<Host>, base: &'h ScriptContext<'h>, now_ms: u64) -> Self {
+        Self::continuing(host, base, PendingCommit::new(&base.database, now_ms))
+    }
+
+    /// Creates a workspace that sees the effects in `commit`, and adds its own.
+    pub(super) fn continuing(
+        host: &'h Arc<Host>,
+        base: &'h ScriptContext<'h>,
+        commit: PendingCommit,
+    ) -> Self {
         Self {
-            commit: PendingCommit::new(&base.database, now_ms),
+            earlier_writes: commit.writes(),
+            commit,
             host,
             base,
             database: Cow::Borrowed(&base.database),
@@ -71,10 +93,12 @@ impl<'h> Workspace<'h> {
             messages: Vec::new(),
             version: base.version,
             bytes: 0,
+            stored_reply_bytes: STORED_REPLY_BYTES,
+            local_database: None,
             is_script: false,
             may_write: true,
-            is_on_io_thread: false,
-            needs_blocking_thread: false,
+            must_be_quick: false,
+            is_too_slow: false,
         }
     }
 
@@ -118,6 +142,10 @@ impl<'h> Workspace<'h> {
         };
         if self.may_lag() {
             self.commit.validate_every_read();
+        }
+        // The sender may mean its own local database.
+        if self.base.tracked.is_some() && !self.database.is_shared() {
+            self.local_database = Some(self.database.name());
         }
     }
 
@@ -164,6 +192,15 @@ impl<'h> Workspace<'h> {
             }
         }
         self.forbidden(command, args).unwrap_or_else(|| self.run_allowed(command, args))
+    }
+
+    /// Runs a command that its session has already admitted and found to be a plan on the selected database.
+    pub(crate) fn run_planned(&mut self, args: Args<'_>) -> Answer {
+        let Some(Run::Data(plan)) = find(args.name()).map(|command| &command.run) else { return NOT_ALLOWED };
+        self.bytes += args.extent();
+        self.stored_reply_bytes = STORED_ELEMENT_BYTES;
+        let plan = plan(&context(self.host, &self.database), args);
+        self.executor().run_plan(plan, args)
     }
 
     /// Runs a command whose arity and permissions have been checked.
@@ -298,13 +335,15 @@ impl<'h> Workspace<'h> {
     ///
     /// # Errors
     /// The reply for a script that was stopped. Its writes are incomplete, so the transaction must not commit.
-    pub(crate) fn run_script(&mut self, args: Args<'_>) -> Result<Answer, Answer> {
+    pub(crate) fn run_script(&mut self, args: Args<'_>, within: Duration) -> Result<Answer, Answer> {
         let call = match parse_script_call(self.host, args) {
             Ok(call) => call,
             Err(refusal) => return Ok(refusal),
         };
         let selected = self.selected();
-        let answer = run_in(&self.host.scripts, &call, args, MAX_RUN_TIME, self);
+        let answer = run_in(&self.host.scripts, &call, args, within, self);
+        self.is_too_slow |=
+            within < MAX_RUN_TIME && matches!(answer, Err(ScriptError::Stopped(Stop::TimedOut)));
         let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
         let answer = answer.map_or_else(refused, reply::answer_of);
         (self.is_script, self.may_write, self.version) = (false, true, self.base.version);
@@ -314,13 +353,21 @@ impl<'h> Workspace<'h> {
 
     /// Whether a slow command may continue. If not, it is restarted on a blocking thread.
     pub(crate) fn may_take_long(&mut self) -> bool {
-        self.needs_blocking_thread |= self.is_on_io_thread;
-        !self.is_on_io_thread
+        self.is_too_slow |= self.must_be_quick;
+        !self.must_be_quick
     }
 
     /// Whether there is anything to commit.
     pub(crate) fn has_written(&self) -> bool {
-        self.commit.has_writes()
+        self.commit.writes() > self.earlier_writes
+    }
+
+    pub(super) fn written_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn into_commit(self) -> PendingCommit {
+        self.commit
     }
 
     /// The row under a key of the selected database.
@@ -371,23 +418,39 @@ impl<'h> Workspace<'h> {
         mut further: Vec<Check<'_>>,
         reply: impl FnOnce() -> Answer,
     ) -> CommitResult<Result<Applied, TableError>> {
+        match self.conclude(reply) {
+            Ok(receipt) => further.extend(receipt),
+            Err(cause) => return CommitResult::Ready(Err(cause)),
+        }
+        self.commit.submit(&self.host.catalog, contender, further)
+    }
+
+    /// Checks that the effects may be committed, and returns the check that leaves the receipt of a tracked call.
+    pub(super) fn conclude<'c>(
+        &mut self,
+        reply: impl FnOnce() -> Answer,
+    ) -> Result<Option<Check<'c>>, TableError> {
         // The commands may have failed because the partition has left this node. The router can repeat them.
         if self.base.database.is_remote() {
-            return CommitResult::Ready(Err(TableError::Transforming(self.base.database.name())));
+            return Err(TableError::Transforming(self.base.database.name()));
+        }
+        if let Some(table) = self.local_database.take() {
+            return Err(TableError::CrossGroup(table));
         }
         if let Some(table) = self.commit.out_of_reach.take()
             && self.base.may_cross_groups(self.host)
             && self.host.catalog.directory().is_transactional(&table)
         {
-            return CommitResult::Ready(Err(TableError::CrossGroup(table)));
+            return Err(TableError::CrossGroup(table));
         }
-        if self.has_written() || !self.messages.is_empty() {
-            if let Some(cause) = self.commit.unavailable.take() {
-                return CommitResult::Ready(Err(*cause));
-            }
-            further.extend(self.base.tracked.map(|call| call.check_with_reply(&reply(), self.base.version)));
+        match self.commit.unavailable.take() {
+            _ if !self.has_written() && self.messages.is_empty() => Ok(None),
+            Some(cause) => Err(*cause),
+            None => Ok(self
+                .base
+                .tracked
+                .map(|call| call.check_with_reply(&reply(), self.base.version, self.stored_reply_bytes))),
         }
-        self.commit.submit(&self.host.catalog, contender, further)
     }
 
     /// Takes the messages to publish once the commit succeeds.
@@ -397,6 +460,7 @@ impl<'h> Workspace<'h> {
 }
 
 /// Messages that wait for a commit.
+#[derive(Default)]
 pub(crate) struct Messages(Vec<(Kind, Vec<u8>, Vec<u8>)>);
 
 impl Messages {

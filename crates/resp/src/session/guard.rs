@@ -1,5 +1,5 @@
 //! Optimistic execution of plans that depend on rows: read, decide, commit if nothing has changed, otherwise
-//! retry.
+//! retry. On a replicated database, the retries share commits (see [`batch`](crate::script::batch)).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -7,17 +7,22 @@ use std::sync::Arc;
 use mnemon_store::{Applied, Check, CommitResult, Overlay, Row, TableId, TableOp};
 use mnemon_table::{Catalog, Table, TableError};
 
+use super::batching::Batchable;
+use super::{Execution, Session, TrackedCall};
 use crate::answer::Answer;
-use crate::command::{Decide, DecideAcross, Decision, FinishMany, TableKey, find};
+use crate::command::{Command, Decide, DecideAcross, Decision, FinishMany, TableKey, find, flag};
 use crate::error_reply;
 use crate::protocol::Args;
 use crate::routing::run_across_groups;
-use crate::session::{Execution, Session, TrackedCall};
+use crate::script::run::Work;
 
 /// Number of attempts before a command starts yielding to other clients between attempts.
 const ATTEMPTS_BEFORE_YIELD: usize = 8;
 /// Maximum number of conflicting attempts before a command fails.
 pub(super) const MAX_ATTEMPTS: usize = 1_000;
+
+/// A guarded command as the work of a batch.
+const PLANNED: Work = Work::Steps(|workspace, args| workspace.run_planned(args));
 
 /// The reply after too many conflicts.
 pub(crate) const TOO_MANY_CONFLICTS: Answer = Answer::error(
@@ -157,6 +162,11 @@ impl Session {
         decider: Decider,
         args: Args<'_>,
     ) -> Execution {
+        let may_write = |command: &Command| matches!(decider, Decider::Here(_)) && command.has(flag::WRITE);
+        let mut batchable = Batchable::of(self, args, may_write);
+        if let Some(batchable) = batchable.take_if(|batchable| batchable.has_batch(self)) {
+            return Execution::Later(batchable.run_here(self, PLANNED));
+        }
         for left in (MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD..MAX_ATTEMPTS).rev() {
             match attempt(&self.host.catalog, &self.database, places, decider, args, self.tracked) {
                 Attempt::Answered(answer) => return Execution::Done(answer),
@@ -170,6 +180,16 @@ impl Session {
                     if let Some(answer) = settle(&self.database, args, applied, finish) {
                         return Execution::Done(answer);
                     }
+                }
+                Attempt::Submitted(later, finish) if let Some(batchable) = batchable => {
+                    let (home, request, batched) =
+                        (self.database.clone(), args.to_buf(), batchable.run_here(self, PLANNED));
+                    return Execution::Later(Box::pin(async move {
+                        match settle(&home, request.as_args(), later.await, finish) {
+                            Some(answer) => answer,
+                            None => batched.await,
+                        }
+                    }));
                 }
                 Attempt::Submitted(later, finish) => {
                     return self.run_guarded_later(places, decider, args, later, finish, left);

@@ -13,9 +13,6 @@ use crate::answer::Answer;
 use crate::command::Plan;
 use crate::protocol::{Args, Version};
 
-/// The maximum size of a script's reply in the log.
-const STORED_REPLY_BYTES: usize = 64 << 10;
-
 /// A forwarded call whose sender may ask for its receipt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrackedCall {
@@ -30,14 +27,16 @@ impl TrackedCall {
         Check::of_request(self.table, self.id)
     }
 
-    /// The check for a commit whose reply is already known.
-    pub(crate) fn check_with_reply<'a>(self, answer: &Answer, version: Version) -> Check<'a> {
+    /// The check for a commit whose reply is already known. A reply beyond `max_bytes` cannot be recovered.
+    pub(crate) fn check_with_reply<'a>(
+        self,
+        answer: &Answer,
+        version: Version,
+        max_bytes: usize,
+    ) -> Check<'a> {
         let bytes = answer.to_bytes(version);
-        let reply = if bytes.len() <= STORED_REPLY_BYTES {
-            ReplySource::Stored(bytes.into())
-        } else {
-            ReplySource::None
-        };
+        let reply =
+            if bytes.len() <= max_bytes { ReplySource::Stored(bytes.into()) } else { ReplySource::None };
         Check::Request { table: self.table, id: self.id, reply }
     }
 }

@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use mnemon_store::{Applied, CommitResult};
 use mnemon_table::{Contender, Table, TableError};
 
+use super::batching::Batchable;
 use super::exec::Queue;
 use super::watching::Watches;
 use super::{Execution, Session, TrackedCall, guard};
 use crate::answer::Answer;
 use crate::command::script::ScriptCall;
-use crate::command::{self, Family};
+use crate::command::{self, Command, Family};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
@@ -107,18 +108,28 @@ impl Session {
         {
             return Execution::Done(error_reply::from_table_error(&refused));
         }
+        self.touched = true;
+        let mut batchable = Batchable::of(self, args, |command| work.may_write(command));
+        if let Some(batchable) = batchable.take_if(|batchable| batchable.belongs_elsewhere(self)) {
+            return Execution::Later(batchable.run_elsewhere(self, work));
+        }
         if !self.database.answers_at_once()
             && let Some(behind) = self.catch_up(&self.database.clone())
         {
             return behind;
         }
-        self.touched = true;
+        if let Some(batchable) = batchable {
+            return Execution::Later(batchable.run_here(self, work));
+        }
         let now_ms = self.cached_clock.now_ms(&self.database);
-        let run = Run { host: Cow::Borrowed(&self.host), base: self.base(), work };
-        match run.start(args, now_ms) {
+        match self.run_of(work).start(args, now_ms) {
             Ok(answer) => Execution::Done(answer),
             Err(answering) => Execution::Later(answering),
         }
+    }
+
+    pub(super) fn run_of(&self, work: Work) -> Run<'_> {
+        Run { host: Cow::Borrowed(&self.host), base: self.base(), work }
     }
 
     /// `EXEC` for a transaction with scripts. All its commands run in sequence, as if they were one script.
@@ -138,10 +149,9 @@ impl Session {
         }
         // Run commands that act on the session now, because the future that runs the transaction cannot
         // borrow the session.
-        let is_script =
-            |(command, _): &(&command::Command, ArgsBuf)| matches!(command.run, command::Run::Script(_));
+        let is_script = |(command, _): &(&Command, ArgsBuf)| matches!(command.run, command::Run::Script(_));
         let scripts_end = queue.commands.iter().rposition(is_script).unwrap_or(0);
-        let mut own = |(place, (command, args)): (usize, &(&command::Command, ArgsBuf))| match command.run {
+        let mut own = |(place, (command, args)): (usize, &(&Command, ArgsBuf))| match command.run {
             command::Run::Session(run) => Step::Answered(run(self, args.as_args())),
             command::Run::Host(_) if command.family == Family::PubSub => Step::InWorkspace,
             // Run `SCRIPT LOAD` and similar commands now, because a later script in the transaction may
@@ -232,7 +242,7 @@ impl ScriptTransaction {
                     own.clone()
                 }
                 Step::InWorkspace if matches!(command.run, command::Run::Script(_)) => {
-                    workspace.run_script(args)?
+                    workspace.run_script(args, MAX_RUN_TIME)?
                 }
                 Step::InWorkspace => workspace.run(args),
             });

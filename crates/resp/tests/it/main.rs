@@ -10,6 +10,7 @@
 mod client;
 mod clients;
 mod cluster;
+mod contention;
 mod cross_group;
 mod differential;
 mod disc;

@@ -2,6 +2,7 @@
 
 mod administration;
 mod agreeing;
+mod batches;
 mod bits;
 mod carry;
 mod channel;

@@ -1,4 +1,4 @@
-//! The workload on counters. It increments them with single commands, in pipelines and in transactions.
+//! The workload on counters. It increments them with single commands, in scripts, in pipelines and in transactions.
 
 use mnemon_resp::protocol::Reply;
 
@@ -9,6 +9,9 @@ use crate::history::Action;
 
 /// The number of commands in a pipeline. It exceeds the number of counters, so some share a key.
 const PIPELINED: usize = 4;
+/// Loses an increment unless its read and its write are atomic.
+const INCREMENT: &str =
+    "local n = (redis.call('GET', KEYS[1]) or 0) + 1 redis.call('SET', KEYS[1], n) return n";
 
 fn incremented(reply: &Reply) -> u64 {
     number_in(reply).expect("a counter is a number")
@@ -26,6 +29,11 @@ impl TableClient {
         let result = match form {
             1 | 2 if can_watch => self.increment_watched(&call.key).await,
             1 => self.client.transaction(&[command]).await.map(|replies| incremented(&replies[0])),
+            3 | 4 if can_watch => self
+                .client
+                .call_words(&["EVAL", INCREMENT, "1", &call.key])
+                .await
+                .map(|reply| incremented(&reply)),
             _ => self.client.call(&command).await.map(|reply| incremented(&reply)),
         };
         self.record(call, result, Action::Increment).map(drop)

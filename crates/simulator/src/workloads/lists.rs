@@ -106,7 +106,9 @@ impl TableClient {
 
     pub(super) async fn pop(&mut self) -> Result<(), Failure> {
         let call = self.begin("queue");
-        let result = self.client.call(&format!("BLPOP {} 0.5", call.key)).await;
+        // The other key is always empty. It is in the queue's partition, and makes the pop read before it writes.
+        let other = if self.random.chance(50) { format!("{{{}}}empty ", call.key) } else { String::new() };
+        let result = self.client.call(&format!("BLPOP {other}{} 0.5", call.key)).await;
         self.record(call, result.map(|reply| numbers(&reply).pop()), Action::Pop).map(drop)
     }
 

@@ -62,7 +62,7 @@ impl TrackedMessage {
     /// `Closed` if another node has requested the commit from this node's replica, which has closed since.
     pub(super) fn add_check(&self, encoded: &[u8]) -> Result<ByteBuf, StoreError> {
         let mut commit = Commit::decode(encoded)?;
-        let table = commit.tables().pop_first().filter(|_| commit.request().is_none());
+        let table = commit.tables().pop_first().filter(|_| commit.requests().next().is_none());
         let table = table.ok_or(StoreError::Closed)?;
         commit.checks.push(Check::Request { table, id: self.first, reply: ReplySource::None });
         Ok(commit.encode()?.into())
@@ -86,6 +86,12 @@ impl Catalog {
     #[must_use]
     pub fn has_receipts(&self) -> bool {
         self.router.has_level(FormatLevel::RECEIPTS)
+    }
+
+    /// Whether all nodes of the cluster support several receipts in one commit.
+    #[must_use]
+    pub fn has_batches(&self) -> bool {
+        self.router.has_level(FormatLevel::BATCHES)
     }
 
     /// Starts tracking a message that is about to be sent to a replica. Returns `None` if the group keeps no receipts.

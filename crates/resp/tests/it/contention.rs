@@ -1,0 +1,90 @@
+//! Many clients on three nodes that run scripts and pops on the same keys.
+
+use std::collections::BTreeSet;
+
+use mnemon_resp::protocol::Reply;
+
+use crate::client::Client;
+use crate::cluster::on_three_nodes;
+
+const CLIENTS: usize = 12;
+const ROUNDS: usize = 10;
+/// Increments all its keys, and a key that it does not declare.
+const SCRIPT: &str =
+    "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return redis.call('INCR', ARGV[1])";
+
+#[test]
+fn contended_scripts_and_pops_take_effect_once_on_every_strong_placement() {
+    on_three_nodes("contention", false, |nodes| {
+        let placements = ["COPIES all", "COPIES n1", "PARTITIONS 6 COPIES 2 STORAGE ram"];
+        for (database, placement) in placements.into_iter().enumerate() {
+            let connect = |node: usize| {
+                let mut client = Client::connect(nodes[node % 3].resp_addr().unwrap());
+                assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+                client
+            };
+            assert_eq!(connect(0).say(&format!("T.PLACE db{database} {placement}")), Reply::OK);
+            for keys in [["{t}a", "{t}b", "{t}c"], ["a", "b", "c"]] {
+                // Each node forgets the script, so that it must be sent along with a forwarded call.
+                (0..3).for_each(|node| assert_eq!(connect(node).say("SCRIPT FLUSH"), Reply::OK));
+                scripts_count_each_call_once(&connect, keys);
+                assert_eq!(connect(0).say(&format!("DEL {}", keys.join(" "))), Reply::Int(3));
+                pops_take_each_element_once(&connect, keys);
+            }
+            if database == 0 {
+                a_script_selects_the_local_database_of_its_own_node(&connect);
+            }
+        }
+    });
+}
+
+/// Lets each client send a command repeatedly, and returns the distinct replies.
+fn replies(
+    connect: &(impl Fn(usize) -> Client + Sync),
+    send: impl Fn(&mut Client) -> Reply + Sync,
+) -> BTreeSet<String> {
+    let run = |client| {
+        let mut client = connect(client);
+        Vec::from_iter((0..ROUNDS).map(|_| format!("{:?}", send(&mut client))))
+    };
+    std::thread::scope(|scope| {
+        let run = &run;
+        let clients = Vec::from_iter((0..CLIENTS).map(|client| scope.spawn(move || run(client))));
+        clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
+    })
+}
+
+fn expected(reply: impl Fn(i64) -> Reply) -> BTreeSet<String> {
+    (1..).take(CLIENTS * ROUNDS).map(|number| format!("{:?}", reply(number))).collect()
+}
+
+fn scripts_count_each_call_once(connect: &(impl Fn(usize) -> Client + Sync), [a, b, c]: [&str; 3]) {
+    let Reply::Bulk(digest) = connect(0).call(&["SCRIPT", "LOAD", SCRIPT]) else { panic!("no digest") };
+    let digest = String::from_utf8(digest).unwrap();
+    assert_eq!(connect(0).call(&["EVALSHA", &digest, "2", a, b, c]), Reply::Int(1));
+    assert_eq!(connect(0).say(&format!("DEL {a} {b} {c}")), Reply::Int(3));
+    assert_eq!(replies(connect, |client| client.call(&["EVAL", SCRIPT, "2", a, b, c])), expected(Reply::Int));
+    assert_eq!(connect(1).say(&format!("GET {b}")), Reply::bulk((CLIENTS * ROUNDS).to_string()));
+}
+
+fn pops_take_each_element_once(connect: &(impl Fn(usize) -> Client + Sync), [a, b, c]: [&str; 3]) {
+    let elements = Vec::from_iter((1..=CLIENTS * ROUNDS).map(|number| number.to_string()));
+    assert!(!connect(0).say(&format!("RPUSH {b} {}", elements.join(" "))).is_error());
+    let popped = |number: i64| Reply::Array(vec![Reply::bulk(b), Reply::bulk(number.to_string())]);
+    assert_eq!(replies(connect, |client| client.call(&["BRPOP", a, b, c, "20"])), expected(popped));
+}
+
+fn a_script_selects_the_local_database_of_its_own_node(connect: &(impl Fn(usize) -> Client + Sync)) {
+    const READ_LOCAL: &str = "redis.call('SELECT', 9) return redis.call('GET', 'node')";
+    let run = |node: usize| {
+        let mut client = connect(node);
+        for command in ["SELECT 9", &format!("SET node {node}"), "SELECT 0"] {
+            assert_eq!(client.say(command), Reply::OK);
+        }
+        for _ in 0..3 * ROUNDS {
+            assert!(!client.call(&["EVAL", SCRIPT, "1", "a", "b"]).is_error());
+            assert_eq!(client.call(&["EVAL", READ_LOCAL, "1", "a"]), Reply::bulk(node.to_string()));
+        }
+    };
+    std::thread::scope(|scope| (0..3).for_each(|node| drop(scope.spawn(move || run(node)))));
+}
