@@ -1,8 +1,9 @@
 //! A server with an EPMD, and Erlang nodes that run a script against it.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mnemon_erlang::{Cookie, ErlangConfig, ErlangServer, Everything, Rights};
@@ -29,10 +30,15 @@ pub(crate) struct Epmd {
 impl Epmd {
     /// Returns `None` if Erlang is not installed.
     pub(crate) async fn start() -> Option<Self> {
+        // Two tests may be given the same port, and one would then take the other's EPMD for its own.
+        static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
         loop {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
             let port = listener.local_addr().expect("it listens").port();
             drop(listener);
+            if !TAKEN.lock().expect("no test panics with it").insert(port) {
+                continue;
+            }
             let mut epmd = Self::start_at(port).await?;
             if !epmd.has_exited() {
                 return Some(epmd);
