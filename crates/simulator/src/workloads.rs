@@ -117,6 +117,7 @@ impl TableClient {
                 let workload = *self.random.pick(&suitable);
                 let (did_exist, serving_since) = (self.is_table_certain(), cluster.serving_since(node));
                 let was_served = self.table().is_served_by(node);
+                let began_ms = timeline::now().ms;
                 let result = self.call(workload).await;
                 if let Err(failure) = &result
                     && did_exist
@@ -129,7 +130,7 @@ impl TableClient {
                     && serving_since.is_some()
                     && serving_since == cluster.serving_since(node)
                 {
-                    continuity::check(&cluster, self.table(), node, workload, failure);
+                    continuity::check(&cluster, self.table(), node, (workload, began_ms), failure);
                 }
                 timeline::with_report(|report| report.count(&format!("{workload:?}"), result.is_ok()));
             }

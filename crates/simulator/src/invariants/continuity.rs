@@ -22,7 +22,13 @@ pub(crate) const GRACEFUL_KINDS: &[&str] = &[
 ];
 
 /// Checks a request that has failed on a node that was serving throughout.
-pub(crate) fn check(cluster: &Cluster, table: &Table, node: usize, workload: Workload, failure: &Failure) {
+pub(crate) fn check(
+    cluster: &Cluster,
+    table: &Table,
+    node: usize,
+    (workload, began_ms): (Workload, u64),
+    failure: &Failure,
+) {
     let scenario = &cluster.scenario;
     let kinds = || scenario.operations.iter().map(|planned| planned.operation.kind());
     let is_graceful = scenario.faults.is_empty()
@@ -38,7 +44,10 @@ pub(crate) fn check(cluster: &Cluster, table: &Table, node: usize, workload: Wor
     // A table that a program creates at its start has no index for tickets.
     let lacks_index = failure.code == "NOINDEX" && scenario.settings.create_at_start;
     if is_graceful && is_covered && !is_expected && !lacks_index {
-        let message = format!("{workload:?} via {} has failed: {failure}", machine::name(node));
+        let message = format!(
+            "{workload:?} via {}, begun at {began_ms} ms, has failed: {failure}",
+            machine::name(node)
+        );
         Invariant::Continuity.violated(Some(table), message);
     }
 }
