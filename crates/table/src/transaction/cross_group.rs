@@ -20,6 +20,7 @@ pub use contention::Contention;
 pub(crate) use contention::RowLock;
 pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
 pub(crate) use read_states::ReadState;
+pub(crate) use recovery::LOCK_WAIT;
 pub use rows::Extent;
 pub use tracking::TrackedMessage;
 pub(crate) use unique_partition::UniquePartition;

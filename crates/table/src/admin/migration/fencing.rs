@@ -8,10 +8,13 @@
 //! fence, so the old rows never accept a write after the switch, even on nodes that have not seen the switch.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use mnemon_control::{JobChange, Verdict};
+use mnemon_store::two_phase::{Stage, Unfinished};
 use mnemon_store::{Fence, Group, GuardedChange, Replica, StoreError, TableId};
+use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
 use crate::admin::repair::cleanup::lift_if_aborted;
@@ -20,6 +23,9 @@ use crate::error::TableError;
 use crate::router::remote::{FencePurpose, Reply, Request};
 use crate::router::row_transfer::random_number;
 use crate::table_version::TableVersion;
+use crate::transaction::cross_group::LOCK_WAIT;
+
+const QUEUE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A deciding fence. Dropping this before the switch lifts it.
 pub(in crate::admin) struct MoveFence {
@@ -44,7 +50,11 @@ impl Admin {
             self.directory().replica(name).ok().map(|table| table.id()).filter(|id| id.slot() == Some(MAIN))
         };
         let fenced = placeholder.or_else(in_main).ok_or_else(|| TableError::Transforming(name.to_owned()))?;
-        let deciding = MoveFence::set(self.groups().main(name)?, fenced, name.to_owned(), id).await?;
+        let main = self.groups().main(name)?;
+        if placeholder.is_none() {
+            await_queued_commits(&*main).await;
+        }
+        let deciding = MoveFence::set(main, fenced, name.to_owned(), id).await?;
         if placeholder.is_some() {
             let table = self.directory.get(name)?;
             let mut destinations = table.destinations();
@@ -118,10 +128,12 @@ impl Admin {
             return Err(TableError::Transforming(replica.name()));
         }
         replica.check_exists()?;
+        let group = self.groups().of_store(replica.store()).ok_or(StoreError::Closed)?;
+        await_queued_commits(&*group).await;
         let change = GuardedChange::Fence { table: replica.id(), fence };
         let mut fenced = replica.replica().change_guarded(change.clone()).await;
         if matches!(fenced, Err(StoreError::WriteLocked(_))) {
-            self.lift_earlier_lock(replica, purpose).await?;
+            self.lift_earlier_lock(replica, &*group, purpose).await?;
             fenced = replica.replica().change_guarded(change).await;
         }
         fenced.map(|()| Reply::Flag(true)).map_err(|cause| fence_refused(&replica.name(), cause))
@@ -131,13 +143,13 @@ impl Admin {
     async fn lift_earlier_lock(
         &self,
         replica: &TableVersion,
+        group: &dyn Group,
         purpose: FencePurpose,
     ) -> Result<(), TableError> {
         let table = replica.id();
-        let group = self.groups().of_store(replica.store()).ok_or(StoreError::Closed)?;
         let lifted = match group.fences().into_iter().find(|(fenced, _)| *fenced == table) {
             Some((_, earlier)) if earlier.placeholder.is_some() => {
-                lift_if_aborted(&*self.groups().main(&replica.name())?, &*group, table, earlier).await
+                lift_if_aborted(&*self.groups().main(&replica.name())?, group, table, earlier).await
             }
             _ if purpose == FencePurpose::Move => Ok(()),
             Some((_, earlier)) => {
@@ -149,9 +161,22 @@ impl Admin {
     }
 }
 
+/// Waits for the commits that are queued behind row locks, because a fence would overtake them. Those from before the
+/// table was marked as moving have bypassed the router, so nothing would retry them.
+async fn await_queued_commits(group: &dyn Group) {
+    let (position, deadline) = (group.position(), Instant::now() + LOCK_WAIT);
+    let is_earlier = |work: &Unfinished| work.stage == Stage::Queued && work.index <= position;
+    while group.unfinished().iter().any(is_earlier) && Instant::now() < deadline {
+        sleep(QUEUE_CHECK_INTERVAL).await;
+    }
+}
+
 impl MoveFence {
     /// Blocks writes to a table, for a switch in its own group.
-    pub(super) async fn in_own_group(table: &TableVersion) -> Result<Self, TableError> {
+    pub(super) async fn in_own_group(admin: &Admin, table: &TableVersion) -> Result<Self, TableError> {
+        if let Some(group) = admin.groups().of_store(table.store()) {
+            await_queued_commits(&*group).await;
+        }
         Self::set(table.local()?.replica().clone(), table.id(), table.name(), random_number()).await
     }
 

@@ -142,7 +142,7 @@ impl Admin {
         let mut staged = staged.lock().await;
         match step {
             StagingStep::Write(commit) => staged.write(replica, Commit::decode(commit)?).await?,
-            StagingStep::Fence => staged.fence = Some(MoveFence::in_own_group(replica).await?),
+            StagingStep::Fence => staged.fence = Some(MoveFence::in_own_group(self, replica).await?),
             StagingStep::Switch => {
                 self.router.sessions.close(session);
                 staged.switch(self, replica).await?;

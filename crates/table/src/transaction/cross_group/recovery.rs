@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const ABANDONED_AFTER: Duration = Duration::from_secs(1);
 /// How long a request waits for locks. It is shorter than the default quorum wait, after which the outcome of a write
 /// would be unknown.
-pub(super) const LOCK_WAIT: Duration = Duration::from_secs(4);
+pub(crate) const LOCK_WAIT: Duration = Duration::from_secs(4);
 
 /// When some unfinished work was first seen, and the task that finishes it.
 type Observed = (Instant, Option<AbortHandle>);
