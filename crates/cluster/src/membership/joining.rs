@@ -276,7 +276,7 @@ impl Entering {
             clock,
             volume::current().exists(&self.controller.copies.leave_marker()),
         ));
-        self.controller.copies.insert(GroupCopy { member: member.clone(), links });
+        self.controller.copies.insert(GroupCopy::new(member.clone(), links));
         blocking(move || opening.start()).await?;
         catalog.write_directory().release_held_databases();
         self.give.send_replace(Some(member.clone()));

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use mnemon_links::{Class, NodeId};
 use mnemon_replica::{Member, Placed, RaftReplica};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::peers::Peers;
 use super::wire::{CONSENSUS, Reply, Request, decode, encode};
@@ -67,6 +68,22 @@ pub(crate) struct GroupLinks {
 pub(crate) struct GroupCopy {
     pub(crate) member: Arc<RaftReplica>,
     pub(crate) links: Arc<GroupLinks>,
+    /// Until when the leader may still carry out a removal that it has announced.
+    removable_until: Arc<Mutex<Option<Instant>>>,
+}
+
+impl GroupCopy {
+    pub(crate) fn new(member: Arc<RaftReplica>, links: Arc<GroupLinks>) -> Self {
+        Self { member, links, removable_until: Arc::default() }
+    }
+
+    pub(crate) fn expect_removal(&self, within: Duration) {
+        *self.removable_until.lock() = Some(Instant::now() + within);
+    }
+
+    pub(crate) fn expects_removal(&self) -> bool {
+        self.removable_until.lock().is_some_and(|until| Instant::now() < until)
+    }
 }
 
 impl GroupLinks {

@@ -27,7 +27,7 @@ use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::placement::leavers::Leavers;
 use crate::services::Services;
-use crate::services::dispatcher::RETIRE_WITHIN;
+use crate::services::dispatcher::{REMOVE_WITHIN, RETIRE_WITHIN};
 use crate::supervision::Workers;
 
 /// How often a group's membership is compared with its placement.
@@ -131,7 +131,9 @@ impl GroupController {
                 // Follow the new replica at once, because a table may be waiting for its group.
                 continue;
             }
-            let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
+            let is_hidden = copy.is_some() && self.catalog.directory().is_leaving(group);
+            let is_settled =
+                !is_hidden && placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
             let wait = if is_settled { SETTLED_CHECK_INTERVAL } else { CHECK_INTERVAL };
             let changed = async {
                 match (status, &copy) {
@@ -175,6 +177,13 @@ impl GroupController {
             && (!placed.is_in_ram() || has_registered_members(&placed.registry, &now))
     }
 
+    /// Lets this node's clients use a replica that is assigned here, unless it has failed or is being removed. The
+    /// leader may have begun the removal under an earlier placement.
+    pub(super) fn offer_to_clients(&self, copy: &GroupCopy) {
+        let has_failed = matches!(copy.member.closed(), Some(Some(_)));
+        self.catalog.leave_group(copy.links.group(), has_failed || copy.expects_removal());
+    }
+
     /// Performs the next reconciliation step for a disk group.
     async fn reconcile_disc_group(
         &self,
@@ -195,8 +204,7 @@ impl GroupController {
             Some(copy) => {
                 let now = copy.member.status().borrow().clone();
                 if is_wanted {
-                    // If the local replica has failed, route this node's clients to the other replicas.
-                    self.catalog.leave_group(group, matches!(copy.member.closed(), Some(Some(_))));
+                    self.offer_to_clients(&copy);
                 }
                 let number = copy.member.membership().member;
                 if now.leader == Some(number) {
@@ -350,7 +358,7 @@ impl GroupController {
         if self.peers.can_reach(node) {
             // Ask the node to route its clients to other replicas. It is removed even if it does not reply.
             let request = encode(&Request::Retire { group: copy.links.group() });
-            drop(self.peers.links().call(node, request, 2 * RETIRE_WITHIN).await);
+            drop(self.peers.links().call(node, request, RETIRE_WITHIN + REMOVE_WITHIN).await);
         }
         match remove(copy, other.number).await {
             Reply::Gone => Ok(()),

@@ -55,7 +55,7 @@ impl GroupController {
         let opening = self.open_step(group, move || RaftReplica::open(directory, setup)).await?;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
-        let copy = GroupCopy { member: member.clone(), links };
+        let copy = GroupCopy::new(member.clone(), links);
         if self.copies.insert(copy.clone()) {
             self.catalog.write_directory().add_group(member.clone());
             let started = self.open_step(group, move || opening.start()).await;

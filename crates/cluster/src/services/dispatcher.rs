@@ -25,8 +25,10 @@ use crate::placement::allocator::ClusterTables;
 use crate::replicas::failover::demote_stopping_voter;
 use crate::replicas::groups::GroupController;
 
-/// How long a retiring replica waits for its in-flight writes.
-pub(crate) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a retiring replica waits for its in-flight writes. A write may wait four seconds for a row lock.
+pub(crate) const RETIRE_WITHIN: Duration = Duration::from_secs(5);
+/// How long the leader is given to remove a replica that has retired.
+pub(crate) const REMOVE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Handles messages and requests from other nodes. The links own it, so its reference is weak.
 pub(crate) struct Dispatcher(pub(crate) Weak<ClusterTables>);
@@ -221,9 +223,11 @@ async fn handle_group_request(
         Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
         Request::DemoteSender { .. } => demote_stopping_voter(main, &copy, from.node).await,
         Request::Retire { group } => {
+            copy.expect_removal(RETIRE_WITHIN + REMOVE_WITHIN);
             catalog.leave_group(group, true);
             // Requests still in flight after the timeout fail with an unknown outcome.
             drop(tokio::time::timeout(RETIRE_WITHIN, copy.member.idle()).await);
+            copy.expect_removal(REMOVE_WITHIN);
             Reply::Taken
         }
         Request::CatchUp { .. } => match copy.member.read().await {

@@ -84,7 +84,7 @@ impl GroupController {
             return self.end(&copy).await;
         };
         if placed.nodes.contains(&self.peers.own().0) {
-            self.catalog.leave_group(group, false);
+            self.offer_to_clients(&copy);
         }
         if phase == ReplicaPhase::Fencing {
             copy.member.fence();

@@ -30,7 +30,7 @@ impl GroupController {
         };
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
         if is_wanted {
-            self.catalog.leave_group(group, false);
+            self.offer_to_clients(&copy);
         }
         let has_failed = matches!(copy.member.closed(), Some(Some(_)));
         let now = copy.member.status().borrow().clone();
