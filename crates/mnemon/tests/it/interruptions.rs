@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use mnemon::testing::TestCluster;
 use mnemon::{Placement, Schema, Storage};
+use mnemon_store::two_phase::{Claim, Claims, Step, TransactionId};
+use mnemon_store::{Cause, Commit, Op, TableOp};
 
 use crate::replica_storage::eventually;
 
@@ -71,5 +73,28 @@ async fn a_table_opens_while_its_local_replica_is_missing() {
         async { hide(false) },
     );
     assert_eq!((read, waited), (Ok(Some((1, 2))), Ok(())));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_does_not_overtake_a_write_that_waits_for_a_lock() {
+    let cluster = TestCluster::start(1).await.unwrap();
+    let pairs = cluster[0].create_table::<Pair>("t").ram().copies(Placement::All).await.unwrap();
+    pairs.write(&(1, 2)).await.unwrap();
+    let catalog = cluster[0].catalog();
+    let (replica, groups) = (catalog.directory().replica("t").unwrap(), catalog.groups());
+    let table = replica.id();
+    let group = groups.iter().find(|group| group.store().copy(table).is_ok()).unwrap();
+    // The lock is released when its coordinator has been silent for a second.
+    let abandoned = TransactionId { coordinator: 7, number: 1 };
+    group.transact(Step::Lock(abandoned, Claims::from_iter([Claim::new(table, None, true)]))).await.unwrap();
+
+    // Like a pipelined write, this one bypasses the router.
+    let key = mnemon_term::to_key(&1_u32, replica.kind().keying()).unwrap();
+    let op = Op::Delete { key: key[..].into(), cause: Cause::Delete, version: 0 };
+    let deleted = group.commit(&Commit { ops: vec![TableOp { table, op }], ..Commit::default() });
+    let pairs = cluster[0].transform_table("t", |(key, value): Pair| (key, value + 1)).await.unwrap();
+    deleted.await.unwrap();
+    assert_eq!(pairs.read(&1).await.unwrap(), None);
     cluster.shutdown().await;
 }
