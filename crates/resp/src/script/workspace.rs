@@ -431,7 +431,7 @@ impl<'h> Workspace<'h> {
         reply: impl FnOnce() -> Answer,
     ) -> Result<Option<Check<'c>>, TableError> {
         // The commands may have failed because the partition has left this node. The router can repeat them.
-        if self.base.database.is_remote() {
+        if self.base.database.is_remote() || self.base.has_left_receipts() {
             return Err(TableError::Transforming(self.base.database.name()));
         }
         if let Some(table) = self.local_database.take() {

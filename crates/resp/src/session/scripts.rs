@@ -40,6 +40,14 @@ impl ScriptContext<'_> {
         Caller { host: host.clone(), user: Arc::clone(&self.user), database, version, speaks_cluster }
     }
 
+    /// Whether the rows have moved away from the group in which the sender would look for the call's receipt.
+    pub(crate) fn has_left_receipts(&self) -> bool {
+        let id = self.database.id();
+        // A database has the same number in every group.
+        let is_destination = |call: TrackedCall| self.reach.is_some() || call.table.number() == id.number();
+        self.tracked.is_some_and(|call| is_destination(call) && call.table.slot() != id.slot())
+    }
+
     /// Whether commands that turn out to need other groups may run again as a transaction over all of them.
     pub(crate) fn may_cross_groups(&self, host: &Host) -> bool {
         !self.speaks_cluster && host.catalog.has_two_phase_commit()
