@@ -76,7 +76,7 @@ impl Catalog {
     /// Like `step`, for a step that is safe to repeat. Without a local replica, it asks all others at once, because a
     /// request to a silent node fails only when the link times out.
     pub(super) fn step_on_any_replica(&self, group: u32, step: Step) -> Boxed<'_, bool> {
-        let cluster = self.router.cluster().filter(|cluster| cluster.replica(group).is_none());
+        let cluster = self.router.cluster().filter(|_| usable_replica(self, group).is_none());
         let nodes = cluster.map(|cluster| cluster.nodes(group)).unwrap_or_default();
         let mut asked: Vec<Boxed<'_, bool>> = Vec::new();
         for (name, peer) in self.router.other_members() {
@@ -107,7 +107,7 @@ impl Catalog {
 
     /// Returns `None` if this node has no replica, or disagrees about the location of a table.
     async fn run_in_group(&self, number: u32, request: &Request) -> Option<Result<Reply, TableError>> {
-        let group = self.router.cluster()?.replica(number)?;
+        let group = usable_replica(self, number)?;
         let tables: Option<Vec<_>> =
             request.destinations().into_iter().map(|to| self.directory().admit(to, number)).collect();
         Some(run(&*group, tables?, request).await.map_err(|cause| self.explain_step(cause)))
@@ -126,6 +126,11 @@ impl Catalog {
             cause => self.explain(cause),
         }
     }
+}
+
+/// This node's replica of a group, unless it is being removed. It would then never learn the result of a step.
+pub(super) fn usable_replica(catalog: &Catalog, group: u32) -> Option<Arc<dyn Group>> {
+    catalog.router.cluster()?.replica(group).filter(|_| !catalog.directory().is_leaving(group))
 }
 
 async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> Result<Reply, StoreError> {

@@ -18,7 +18,7 @@ use tokio::sync::{RwLock, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::call::Request;
+use super::call::{Request, usable_replica};
 use super::contention::RowLock;
 use super::tracking::{Slots, TrackedMessage};
 use crate::boxed::Boxed;
@@ -123,7 +123,10 @@ impl Coordinator {
             let (catalog, id, groups) = (self.catalog.clone(), self.id, self.groups.clone());
             tokio::spawn(async move {
                 sleep(RENEW_EVERY).await;
-                loop {
+                // Locks must not outlast the wait for a node that is stopping, because they block healthy tables.
+                let is_stopping =
+                    |group: &u32| catalog.router.cluster().is_some_and(|of| of.is_stopping(*group));
+                while !groups.lock().iter().any(is_stopping) {
                     let renewed = catalog.broadcast(groups.lock().clone(), Step::Renew(id));
                     let _ = tokio::join!(timeout(RENEW_EVERY, renewed), sleep(RENEW_EVERY));
                 }
@@ -234,7 +237,7 @@ impl Coordinator {
         (primary, commit): (u32, ByteBuf),
         prepared: Groups,
     ) -> Result<Applied, TableError> {
-        let replica = self.catalog.router.cluster().and_then(|cluster| cluster.replica(primary));
+        let replica = usable_replica(&self.catalog, primary);
         let message = if replica.is_none() { self.catalog.track_message(primary) } else { None };
         let commit = match &message {
             Some(message) => message.add_check(&commit)?,
