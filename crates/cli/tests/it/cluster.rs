@@ -44,6 +44,7 @@ impl Cluster {
     pub(crate) fn found_in(place: PathBuf, flags: &[&str], environment: Environment) -> Self {
         let data = place.join("n1");
         let first = start_in(environment(&data), &data, "n1", "127.0.0.1:0", flags);
+        wait_until(|| is_ready(&first));
         let addresses = vec![cluster_address(&first)];
         let clients = vec![first.address()];
         let (flags, reserved_ports) = Default::default();
