@@ -34,7 +34,7 @@ pub(crate) struct Record {
     pub(crate) need: Need,
 }
 
-/// What the log must do with a record.
+/// Whether a record must be written to the log, and synced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
     /// The record changes nothing, but its messages wait for the earlier records.

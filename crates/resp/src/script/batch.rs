@@ -29,7 +29,7 @@ use crate::session::{PendingReply, TOO_MANY_CONFLICTS};
 const SCRIPTS_MAX: usize = 128;
 /// A batch ends with the script that takes its writes beyond this size.
 const BYTES_MAX: usize = 1 << 20;
-/// A batch ends with the script that takes it beyond this time. A script that needs longer by itself leaves.
+/// A batch takes no more scripts after this time. A script that exceeds it runs separately.
 const RUN_TIME_MAX: Duration = Duration::from_millis(20);
 /// How long after a conflict the scripts on its keys are sent to one node.
 const CONTENDED_FOR: Duration = Duration::from_secs(1);
@@ -138,7 +138,7 @@ impl Batch {
                         return Continue(self.postponed);
                     }
                     Err(cause) => {
-                        // A rejection may be due to one job, so each finds out by itself.
+                        // One job may have caused the rejection, so each is retried separately.
                         let is_shared = self.jobs.len() == 1 || Outcome::of(&cause) == Outcome::Unknown;
                         for queued in self.jobs {
                             leave(queued, is_shared.then(|| Attempt::failed(cause.clone())));

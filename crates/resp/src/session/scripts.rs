@@ -40,7 +40,7 @@ impl ScriptContext<'_> {
         Caller { host: host.clone(), user: Arc::clone(&self.user), database, version, speaks_cluster }
     }
 
-    /// Whether the rows have moved away from the group in which the sender would look for the call's receipt.
+    /// Whether the rows have left the group in which the sender would look for the call's receipt.
     pub(crate) fn has_left_receipts(&self) -> bool {
         let id = self.database.id();
         // A database has the same number in every group.

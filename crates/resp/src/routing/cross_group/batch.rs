@@ -31,7 +31,7 @@ pub(super) async fn drive(mut lane: Lane<Arc<RoutedTransaction>>) {
                 Err((Some(culprit), Some(refusal))) => drop(jobs.remove(culprit).reply.send(refusal)),
                 Err((Some(culprit), None)) => leave(jobs.remove(culprit)),
                 Err((None, refusal)) => {
-                    // A rejection may be due to one job, so each finds out by itself.
+                    // One job may have caused the rejection, so each is retried separately.
                     let is_shared =
                         |refusal: &Answer| jobs.len() == 1 || refusal.outcome() == Outcome::Unknown;
                     if let Some(refusal) = refusal.filter(is_shared) {
