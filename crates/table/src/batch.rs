@@ -131,7 +131,12 @@ impl TableVersion {
         };
         let later = self.retry_queues.submit_after(self.replica(), &commit);
         let result = later.map_or_else(|| self.replica().commit(&commit), CommitResult::Later);
-        let applied = result.await.map_err(|error| self.explain(error))?;
+        let applied = match result.await.map_err(|error| self.explain(error)) {
+            Err(refused) if Box::pin(self.is_refused_by_move(&refused)).await => {
+                return self.commit_elsewhere(Prepared::new(epoch, commit.ops)).await;
+            }
+            applied => applied?,
+        };
         let replaced = self.count_replaced(applied.before);
         for outcome in applied.outcomes {
             outcome.map_err(|cause| TableError::Refused { table: self.name(), cause })?;

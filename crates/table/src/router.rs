@@ -264,7 +264,7 @@ impl Router {
 
     async fn attempt<C: Call>(&self, part: &mut Part<C>, deadline: Deadline) {
         let (call, to) = (&part.call, part.call.destination());
-        let was_moving = self.is_moving(to);
+        let was_moving = self.is_moving(call);
         if to.is_for_client()
             && let Err(cause) = self.moves.agreed_on(to.table()).await
         {
@@ -294,7 +294,7 @@ impl Router {
             Outcome::Done | Outcome::Unknown => Next::Finish,
             // Waiting for the move to end does not help, but the replica may have applied it before this node.
             Outcome::Rejected(Rejected::Unsupported) if !matches!(location, Location::Missing(_)) => {
-                let is_current = !(was_moving || self.is_moving(to))
+                let is_current = !(was_moving || self.is_moving(call))
                     || self.moves.extent_of(to.table()) == Some(Extent::Node)
                     || self.moves.agreed().await.is_ok();
                 if is_current && call.locate().is_same(&location) { Next::Finish } else { Next::Retry }
@@ -306,8 +306,9 @@ impl Router {
         };
     }
 
-    fn is_moving(&self, to: &Destination) -> bool {
-        self.moves.has(to.table()) || self.moves.has(to.name())
+    fn is_moving(&self, call: &impl Call) -> bool {
+        let mut used = std::iter::once(call.destination()).chain(call.transaction_tables());
+        used.any(|to| self.moves.has(to.table()) || self.moves.has(to.name()))
     }
 
     /// Whether a call that was rejected at `tried` may succeed before the deadline.
@@ -319,7 +320,7 @@ impl Router {
         deadline: Deadline,
     ) -> bool {
         let to = call.destination();
-        let has_moved = || self.is_moving(to) || !call.locate().is_same(tried);
+        let has_moved = || self.is_moving(call) || !call.locate().is_same(tried);
         match (rejected, tried) {
             (Rejected::StaleSchema, _) => true,
             (Rejected::Locked, _) if call.outlasts_schema_change() => true,

@@ -338,7 +338,11 @@ async fn writes_and_subscriptions_continue_while_the_rows_move() {
             while !ended.load(Ordering::SeqCst) {
                 let next = Record::new([TermRef::from(1i64), TermRef::from(written), TermRef::NIL])
                     .expect("a record");
-                table.write(next.as_ref()).await.expect("a move fails no write");
+                if written % 2 == 0 {
+                    table.write(next.as_ref()).await.expect("a move fails no write");
+                } else {
+                    table.write_all(&[next]).await.expect("a move fails no batch");
+                }
                 let read = table.read(&Term::Int(1)).await.expect("it is read").expect("it is there");
                 assert_eq!(number(read.record(), 1), written, "a write is read where it was made");
                 written += 1;

@@ -19,6 +19,7 @@ use crate::protocol::ArgsBuf;
 pub(super) struct CommandCall {
     pub(super) caller: Caller,
     pub(super) to: Destination,
+    pub(super) transaction_tables: Vec<Destination>,
     pub(super) commands: Vec<ArgsBuf>,
     pub(super) only_reads: bool,
     pub(super) needs_first_replica: bool,
@@ -33,6 +34,7 @@ impl CommandCall {
         Self {
             caller,
             to,
+            transaction_tables: Vec::new(),
             commands,
             only_reads,
             needs_first_replica: false,
@@ -80,6 +82,10 @@ impl Call for CommandCall {
 
     fn destination(&self) -> &Destination {
         &self.to
+    }
+
+    fn transaction_tables(&self) -> &[Destination] {
+        &self.transaction_tables
     }
 
     fn locate(&self) -> Location {

@@ -194,6 +194,7 @@ impl RoutedTransaction {
     }
 
     async fn commit_alone(self: Arc<Self>) -> Replies {
+        self.check_watched_databases()?;
         let replies = commit_together([self].into(), MAX_RUN_TIME).await;
         let mut replies = replies.map_err(|(_, refusal)| {
             refusal.unwrap_or_else(|| refused(ScriptError::Stopped(Stop::TimedOut)))

@@ -198,9 +198,9 @@ impl RoutedTransaction {
     /// The reply to `EXEC`, if the transaction was not applied or its outcome is unknown.
     pub(crate) async fn run(self) -> Result<Vec<Answer>, Answer> {
         let catalog = &self.caller.host.catalog;
-        let (mut replies, Plan { is_clients, tables }) = catalog.router().route(|| self.call()).await?;
-        // The router follows the moves of the first table only. Another may be leaving their group.
-        let has_lost_a_table = |answer: &Answer| {
+        let (mut replies, is_clients) = catalog.router().route(|| self.call()).await?;
+        let has_lost_a_table = |CommandCall { transaction_tables: tables, .. }: &CommandCall,
+                                answer: &Answer| {
             (is_cross_group(answer) || answer.outcome() == Outcome::Rejected(Rejected::Locked))
                 && tables.len() > 1
                 && catalog.has_two_phase_commit()
@@ -208,7 +208,7 @@ impl RoutedTransaction {
         };
         let reply = replies
             .pop()
-            .filter(|(call, answer)| !call.needs_coordinator(answer) && !has_lost_a_table(answer));
+            .filter(|(call, answer)| !call.needs_coordinator(answer) && !has_lost_a_table(call, answer));
         let Some((_, answer)) = reply else { return self.run_across_groups().await };
         let Some(answers) = elements(&answer, &self.caller) else { return Err(answer) };
         Ok(answers
@@ -218,8 +218,16 @@ impl RoutedTransaction {
             .collect())
     }
 
-    /// Builds the call, unless the transaction needs two-phase commit.
-    fn call(&self) -> Result<(Vec<CommandCall>, Plan), Answer> {
+    /// Refuses keys that are watched in a database that cannot share a commit with another group.
+    pub(super) fn check_watched_databases(&self) -> Result<(), Answer> {
+        let directory = self.caller.host.catalog.directory();
+        let check = |(database, _): &(usize, _)| directory.check_transactional(&format!("db{database}"));
+        self.watches.keys().try_for_each(check).map_err(|cause| Answer::refused(&cause))
+    }
+
+    /// Builds the call, unless the transaction needs two-phase commit. Also tells for each command between `MULTI` and
+    /// `EXEC` whether it is the client's or an added `SELECT`.
+    fn call(&self) -> Result<(Vec<CommandCall>, Vec<bool>), Answer> {
         let catalog = &self.caller.host.catalog;
         let (mut site, mut tables, mut commands) =
             (Site::new(self.caller.speaks_cluster), BTreeSet::new(), Vec::new());
@@ -233,7 +241,8 @@ impl RoutedTransaction {
         let mut is_clients = Vec::new();
         for (command, args, database) in &self.commands {
             let used = destinations(catalog, command, args.as_args(), *database)?;
-            used.iter().try_for_each(|to| site.add(catalog, to))?;
+            let added = used.iter().try_for_each(|to| site.add(catalog, to));
+            added.or_else(|refusal| self.check_watched_databases().and(Err(refusal)))?;
             if command.family != Family::Table
                 && !used.is_empty()
                 && let Some(select) = selection.switch_to(*database)
@@ -262,16 +271,9 @@ impl RoutedTransaction {
             // The transaction uses no rows, so any partition can run it.
             None => Site::default().add_key(catalog, caller.database, b"")?,
         };
-        Ok((vec![CommandCall::new(caller, to, commands, false)], Plan { is_clients, tables }))
+        let call = CommandCall::new(caller, to, commands, false);
+        Ok((vec![CommandCall { transaction_tables: Vec::from_iter(tables), ..call }], is_clients))
     }
-}
-
-/// The commands and tables of a transaction that runs as one call.
-#[derive(Default)]
-struct Plan {
-    /// For each command between `MULTI` and `EXEC`, whether it is the client's or an added `SELECT`.
-    is_clients: Vec<bool>,
-    tables: BTreeSet<Destination>,
 }
 
 /// Checks that the unpartitioned tables of a transaction exist.

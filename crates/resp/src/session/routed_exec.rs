@@ -118,10 +118,8 @@ impl Session {
 
     /// Whether a transaction must go through the router.
     pub(super) fn is_routed(&self, queue: &Queue, watches: &Watches) -> bool {
-        // The versions of locally watched keys are not valid after a move.
-        let follows_moves = watches.is_empty();
         let needs_router = |(command, args, database)| {
-            routing::needs_router(&self.host.catalog, (command, args), database, follows_moves)
+            routing::needs_router(&self.host.catalog, (command, args), database, true)
         };
         watches.routed.is_some()
             || self.may_route() && !self.serves_node && queue.with_databases(self.number).any(needs_router)
@@ -135,7 +133,7 @@ impl Session {
     /// Whether a transaction uses several Raft groups, and no other tables.
     pub(super) fn uses_several_groups(&self, queue: &Queue, watches: &Watches) -> bool {
         let catalog = &self.host.catalog;
-        let Ok(tokens) = watches.tokens(catalog) else { return false };
+        let Ok(tokens) = watches.tokens() else { return false };
         let watched = tokens.keys().map(|(database, _)| Destination::whole(format!("db{database}")));
         let used = |(command, args, database)| routing::destinations(catalog, command, args, database);
         let used = queue.with_databases(self.number).flat_map(used).flatten().chain(watched);
@@ -145,7 +143,7 @@ impl Session {
     /// `EXEC` through the router.
     #[cold]
     pub(super) fn exec_routed(&mut self, queue: Box<Queue>, watches: &Watches) -> Execution {
-        let mut transaction = match watches.tokens(&self.host.catalog) {
+        let mut transaction = match watches.tokens() {
             Ok(tokens) => RoutedTransaction::new(self.caller(), tokens),
             Err(refusal) => return Execution::Done(refusal),
         };

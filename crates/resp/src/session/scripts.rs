@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::BoxFuture;
 use mnemon_store::{Applied, CommitResult};
 use mnemon_table::{Contender, Table, TableError};
 
@@ -222,7 +223,11 @@ impl ScriptTransaction {
                     return Ok(self.after_commit(answers));
                 }
                 Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
-                    self.run_across_groups(&mut answers).await?;
+                    self.run_again(&mut answers, RoutedTransaction::run_across_groups).await?;
+                    return Ok(self.after_commit(answers));
+                }
+                Err(TableError::Transforming(_)) if self.base.has_lost_replica(&self.host) => {
+                    self.run_again(&mut answers, |transaction| Box::pin(transaction.run())).await?;
                     return Ok(self.after_commit(answers));
                 }
                 Err(TableError::Conflict) if self.watches.hold(&self.host).await => {
@@ -260,9 +265,13 @@ impl ScriptTransaction {
         Ok((submitted, answers, workspace.take_messages()))
     }
 
-    /// Runs the workspace's commands again as a transaction over several groups, and replaces their replies.
-    async fn run_across_groups(&self, answers: &mut [Answer]) -> Result<(), Answer> {
-        let tokens = self.watches.tokens(&self.host.catalog)?;
+    /// Runs the workspace's commands again through the router, and replaces their replies.
+    async fn run_again(
+        &self,
+        answers: &mut [Answer],
+        run: fn(RoutedTransaction) -> BoxFuture<'static, Result<Vec<Answer>, Answer>>,
+    ) -> Result<(), Answer> {
+        let tokens = self.watches.tokens()?;
         let (mut transaction, mut places) =
             (RoutedTransaction::new(self.base.caller(&self.host), tokens), Vec::new());
         for (place, (command, args, database)) in self.queue.with_databases(self.base.number).enumerate() {
@@ -271,7 +280,7 @@ impl ScriptTransaction {
                 places.push(place);
             }
         }
-        for (place, answer) in places.into_iter().zip(transaction.run_across_groups().await?) {
+        for (place, answer) in places.into_iter().zip(run(transaction).await?) {
             answers[place] = answer;
         }
         Ok(())

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use mnemon_store::{Check, TableId};
-use mnemon_table::{Catalog, Table, TableError, database_number, partition_number};
+use mnemon_table::{Table, TableError, database_number, partition_number};
 
 use crate::answer::Answer;
 use crate::host::Host;
@@ -52,17 +52,13 @@ impl Watches {
     /// The tokens of all watched keys, including the routed ones.
     ///
     /// # Errors
-    /// The reply to `EXEC` if a key is watched in a database that is local, eventual or still loading.
-    pub(super) fn tokens(&self, catalog: &Catalog) -> Result<Tokens, Answer> {
+    /// The reply to `EXEC` if a key is watched in a table that is not a database.
+    pub(super) fn tokens(&self) -> Result<Tokens, Answer> {
         let mut tokens = self.routed.as_ref().map(|routed| routed.tokens.lock().clone()).unwrap_or_default();
         for ((table, key), watch) in &self.keys {
             let name = watch.table.name();
             let number = database_number(&name).or_else(|| Some(partition_number(&name)?.0));
             let number = number.ok_or_else(|| Answer::refused(&TableError::CrossGroup(name)))?;
-            catalog
-                .directory()
-                .check_transactional(&format!("db{number}"))
-                .map_err(|cause| Answer::refused(&cause))?;
             tokens.insert((number, key.to_vec()), watch.token(*table));
         }
         Ok(tokens)

@@ -14,6 +14,7 @@ mod contention;
 mod cross_group;
 mod differential;
 mod disc;
+mod moves;
 mod protocol;
 mod replica;
 mod server;

@@ -21,6 +21,11 @@ pub trait Call: Send + Sync {
     /// The partition or table that the call addresses.
     fn destination(&self) -> &Destination;
 
+    /// All tables that a transaction uses. The call is also repeated while one of these moves.
+    fn transaction_tables(&self) -> &[Destination] {
+        &[]
+    }
+
     /// Where the destination's rows are now.
     fn locate(&self) -> Location;
 
