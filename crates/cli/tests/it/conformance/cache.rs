@@ -8,7 +8,6 @@ use super::nodes::{Nodes, Site};
 use crate::process::{DEADLINE, wait_until};
 
 const MAX_MEMORY: u64 = 100_000;
-const PERMANENT_KEYS: &str = "a b c d";
 
 fn say(client: &mut dyn Client, command: &str) -> String {
     client.send(command);
@@ -37,7 +36,9 @@ fn check_eviction(site: &Site<'_>, limited: &[&Node], policy: &str) {
         limited.iter().for_each(|node| Resp::connect(node).must(&command));
     };
     let mut client = clients::connect(FrontEnd::Redis, site, site.node);
-    PERMANENT_KEYS.split(' ').for_each(|key| drop(say(&mut *client, &format!("SET {key} 1"))));
+    // In an eventual table, another replica's eviction of a key may override a write that is made at about that time.
+    let permanent = ["a", "b", "c", "d"].map(|key| format!("{key}:{policy}"));
+    permanent.iter().for_each(|key| assert_eq!(say(&mut *client, &format!("SET {key} 1")), "OK"));
     configure(MAX_MEMORY);
     (0..100).for_each(|key| client.send(&format!("SET {key} {key:04000} EX 1000")));
     for key in 0..100 {
@@ -46,7 +47,8 @@ fn check_eviction(site: &Site<'_>, limited: &[&Node], policy: &str) {
     }
     wait_until(|| limited.iter().all(|node| node.catalog().memory_bytes() <= MAX_MEMORY));
     if policy.starts_with("volatile") {
-        assert_eq!(say(&mut *client, &format!("EXISTS {PERMANENT_KEYS}")), "4", "{}", site.table);
+        // A read of an eventual table may be stale, but an evicted key would never return.
+        wait_until(|| say(&mut *client, &format!("EXISTS {}", permanent.join(" "))) == "4");
     }
     configure(0);
     say(&mut *client, "FLUSHDB");
