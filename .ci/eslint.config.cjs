@@ -1,4 +1,4 @@
-// The lints for the console's scripts and the browser tests. `.ci/run scripts` selects the files.
+// The lints for the console's scripts, the browser tests and the benchmark's drivers. `.ci/run scripts` selects the files.
 
 const js = require("@eslint/js");
 const globals = require("globals");
@@ -7,5 +7,5 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   { languageOptions: { globals: globals.browser } },
-  { files: ["deploy/**", "crates/*/tests/**", ".ci/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
+  { files: ["deploy/**", "crates/*/tests/**", "crates/bench/**", ".ci/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
 ];

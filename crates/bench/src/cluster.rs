@@ -5,6 +5,7 @@ mod etcd;
 mod failover;
 mod nodes;
 pub(crate) mod partitioned;
+pub(crate) mod programs;
 mod redis_cluster;
 mod slots;
 mod tasks;

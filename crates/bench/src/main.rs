@@ -82,6 +82,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
     let over_resp = Bench::OVER_RESP.iter().any(|(bench, _)| options.wants(*bench));
     let needs_server = over_resp
         || [
+            Bench::Programs,
             Bench::Backup,
             Bench::Cluster,
             Bench::ClusterRam,
@@ -95,6 +96,11 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
     report.header(&header(options, &peers, mnemon.as_ref().and_then(|launch| launch.as_ref().ok())))?;
     match mnemon {
         Some(Ok(mnemon)) => {
+            if options.wants(Bench::Programs)
+                && let Err(error) = cluster::programs::run(options, &mut report, &mnemon, &peers.valkey)
+            {
+                report.failed("programs", "all", &error)?;
+            }
             measure_server(options, &mut report, &peers, &mnemon)?;
             if options.wants(Bench::Backup)
                 && let Err(error) = backup::run(options, &mut report, &mnemon, &peers.redis, &peers.erlang)

@@ -20,6 +20,10 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', value_name = "BENCH,…")]
     pub(crate) only: Vec<Bench>,
 
+    /// In `programs`, run only those whose names start with this
+    #[arg(long, value_name = "NAME")]
+    pub(crate) program: Option<String>,
+
     /// Do a tenth of the work, for a rough first result
     #[arg(long)]
     pub(crate) quick: bool,
@@ -36,6 +40,8 @@ pub(crate) struct Options {
 /// The available benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Bench {
+    /// Job queues, a rate limiter and a page cache on one node and on three, compared with Valkey
+    Programs,
     /// Requests per second and CPU time per request, compared with Redis
     Resp,
     /// HGETALL of 100 fields, read by clients that do not parse the replies, compared with Redis
@@ -105,6 +111,11 @@ impl Options {
     /// Whether `bench` is to be measured.
     pub(crate) fn wants(&self, bench: Bench) -> bool {
         self.only.is_empty() || self.only.contains(&bench)
+    }
+
+    /// Whether the real program with this name is to be measured.
+    pub(crate) fn wants_program(&self, name: &str) -> bool {
+        self.program.as_deref().is_none_or(|wanted| name.starts_with(wanted))
     }
 
     /// The amount of load to send to servers.

@@ -78,7 +78,12 @@ impl Trio {
 
     /// A Redis primary with two replicas. All three sync every write to disk.
     pub(super) fn redis(launch: &Launch) -> Result<Self, Error> {
-        let synced = ["--appendonly", "yes", "--appendfsync", "always"];
+        Self::redis_with(launch, true)
+    }
+
+    /// A Redis primary with two replicas, with or without persistence.
+    pub(super) fn redis_with(launch: &Launch, is_synced: bool) -> Result<Self, Error> {
+        let synced = ["--appendonly", if is_synced { "yes" } else { "no" }, "--appendfsync", "always"];
         let first = Server::start(&with(launch, &synced))?;
         let port = first.port().to_string();
         let mut nodes = vec![first];
@@ -94,6 +99,10 @@ impl Trio {
 
     pub(super) fn port(&self, node: usize) -> u16 {
         self.nodes[node].port()
+    }
+
+    pub(super) fn into_servers(self) -> Vec<Server> {
+        self.nodes
     }
 
     /// Kills a node.
