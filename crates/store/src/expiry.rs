@@ -1,7 +1,8 @@
 //! Rows with a time to live or expiring fields, ordered by their earliest time. There is one queue per shard.
 
+mod sorted_pages;
+
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use mnemon_disc::DiscError;
@@ -10,6 +11,7 @@ use crate::disc_only::DiscOnlyRows;
 use crate::retired_rows::Drain;
 use crate::row::Row;
 use crate::rows::Span;
+use sorted_pages::SortedPages;
 
 pub(crate) struct Due {
     at_ms: u64,
@@ -36,14 +38,14 @@ impl Eq for Due {}
 /// The rows of a shard that will expire.
 pub(crate) enum ExpiryQueue {
     /// Also has the number of rows that have a time to live of their own.
-    Here(BTreeSet<Due>, usize),
+    Here(SortedPages<Due>, usize),
     /// For a disk-only table: the expiry time and key of each row.
     DiscOnly(Box<DiscOnlyRows>),
 }
 
 impl Default for ExpiryQueue {
     fn default() -> Self {
-        Self::Here(BTreeSet::new(), 0)
+        Self::Here(SortedPages::default(), 0)
     }
 }
 
@@ -51,7 +53,7 @@ impl ExpiryQueue {
     /// Returns `None` for a disk-only queue.
     pub(crate) fn into_drain(self) -> Option<Drain> {
         let Self::Here(queue, _) = self else { return None };
-        Some(Box::new(queue.into_iter().map(|due| due.row.memory())))
+        Some(Box::new(queue.into_elements().map(|due| due.row.memory())))
     }
 
     pub(crate) fn add(&mut self, row: &Row) {
@@ -94,7 +96,7 @@ impl ExpiryQueue {
     /// The rows in the order in which they expire. Empty for a disk-only table.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
         let queue = if let Self::Here(queue, _) = self { Some(queue) } else { None };
-        queue.into_iter().flatten().map(|due| &due.row)
+        queue.into_iter().flat_map(SortedPages::iter).map(|due| &due.row)
     }
 
     /// Returns the keys of expired disk-only rows, earliest first.
@@ -116,7 +118,7 @@ impl ExpiryQueue {
     /// row has one.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         match self {
-            Self::Here(queue, _) => queue.first().map(|due| due.at_ms),
+            Self::Here(queue, _) => queue.iter().next().map(|due| due.at_ms),
             Self::DiscOnly(queue) => (queue.len() > 0).then_some(0),
         }
     }

@@ -3,31 +3,27 @@
 //! A `Row` is immutable and cheap to clone (one reference count). Readers can take it from a shard and use it
 //! after releasing the lock, and before-images and events need no copy. A changed row is a new `Row`.
 
+mod allocation;
 mod expiry;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
 use mnemon_derive::ThreadSafe;
-use triomphe::ThinArc;
 
 use crate::collection::Collection;
-use crate::freeing;
+use allocation::Allocation;
 
-/// Bytes in a row's allocation besides its key and value: the reference count, header and length.
-const OVERHEAD: usize = 8 + size_of::<Header>() + 8;
+/// The bytes that a row counts besides its key and value. Bounds and eviction depend on it, so all versions agree on it.
+const OVERHEAD: usize = 40;
 const EXPIRY_LEN: usize = 8;
 const HAS_EXPIRY: u8 = 1;
 const HAS_FIELD_EXPIRY: u8 = 2;
 /// The maximum read count that the eviction policy tracks per row.
 const HEAT_MAX: u8 = 3;
-/// Payloads up to this size are assembled on the stack.
-const SHORT: usize = 256;
 
 struct Header {
     version: u64,
-    /// The value, if it is a collection. The payload then has no body.
-    collection: Option<Arc<Collection>>,
     key_len: u32,
     flags: u8,
     /// The number of recent reads. Only bounded tables maintain it.
@@ -36,30 +32,9 @@ struct Header {
     hint_batch: AtomicU16,
 }
 
-impl Drop for Header {
-    fn drop(&mut self) {
-        if let Some(collection) = &self.collection
-            && freeing::is_large(collection.len())
-            && let Some(collection) = self.collection.take().and_then(Arc::into_inner)
-        {
-            freeing::free(collection);
-        }
-    }
-}
-
 #[inline]
 fn flags_of(collection: &Collection) -> u8 {
     if collection.has_field_expiry() { HAS_FIELD_EXPIRY } else { 0 }
-}
-
-/// Concatenates `parts` into `into`, which must have exactly their total length.
-#[inline]
-fn join(parts: [&[u8]; 3], mut into: &mut [u8]) {
-    for part in parts {
-        let (place, rest) = into.split_at_mut(part.len());
-        place.copy_from_slice(part);
-        into = rest;
-    }
 }
 
 /// `one == other`, inlined for short keys, which are the common case.
@@ -82,7 +57,7 @@ fn same_bytes(one: &[u8], other: &[u8]) -> bool {
 /// The payload is `[expiry: 8 bytes, when flagged] key [body]`. Most rows have no time to live and use no
 /// space for it.
 #[derive(Clone, ThreadSafe)]
-pub struct Row(ThinArc<Header, u8>);
+pub struct Row(Allocation);
 
 /// The value of a row.
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +91,6 @@ impl Row {
         let flags = collection.as_deref().map_or(0, flags_of);
         let header = Header {
             version,
-            collection,
             key_len: u32::try_from(key.len()).expect("front ends limit a key's length far below 4 GiB"),
             flags: if expires_at.is_some() { flags | HAS_EXPIRY } else { flags },
             heat: AtomicU8::new(0),
@@ -124,30 +98,22 @@ impl Row {
         };
         let expiry = expires_at.map(u64::to_le_bytes);
         let parts = [expiry.as_ref().map_or(&[][..], |bytes| bytes), key, body];
-        let len = parts.iter().map(|part| part.len()).sum();
-        let mut short = [0; SHORT];
-        match short.get_mut(..len) {
-            Some(payload) => {
-                join(parts, payload);
-                Row(ThinArc::from_header_and_slice(header, payload))
-            }
-            None => Row(ThinArc::from_header_and_slice(header, &parts.concat())),
-        }
+        Self(Allocation::new(header, collection, parts))
     }
 
     /// Returns a copy of the row with a new version and expiry.
     #[must_use]
     pub fn restamped(&self, version: u64, expires_at: Option<u64>) -> Self {
-        Self::build(version, expires_at, self.key(), self.body(), self.header().collection.clone())
+        Self::build(version, expires_at, self.key(), self.body(), self.as_collection().cloned())
     }
 
     /// Returns the row's address without dereferencing it.
     pub(crate) fn address(&self) -> *const u8 {
-        self.0.heap_ptr().cast()
+        self.0.address()
     }
 
     fn header(&self) -> &Header {
-        &self.0.header.header
+        self.0.header()
     }
 
     fn key_start(&self) -> usize {
@@ -171,21 +137,21 @@ impl Row {
     #[must_use]
     pub fn key(&self) -> &[u8] {
         let start = self.key_start();
-        &self.0.slice[start..start + self.header().key_len as usize]
+        &self.0.payload()[start..start + self.header().key_len as usize]
     }
 
     /// The value's bytes; empty when the value is a collection.
     #[inline]
     #[must_use]
     pub fn body(&self) -> &[u8] {
-        &self.0.slice[self.key_start() + self.header().key_len as usize..]
+        &self.0.payload()[self.key_start() + self.header().key_len as usize..]
     }
 
     /// The value.
     #[inline]
     #[must_use]
     pub fn value(&self) -> Value<'_> {
-        match &self.header().collection {
+        match self.as_collection() {
             Some(collection) => Value::Collection(collection),
             None => Value::Bytes(self.body()),
         }
@@ -194,7 +160,7 @@ impl Row {
     /// The collection, when the value is one.
     #[must_use]
     pub fn as_collection(&self) -> Option<&Arc<Collection>> {
-        self.header().collection.as_ref()
+        self.0.collection()
     }
 
     /// When the row expires, in milliseconds since the epoch; `None`: never.
@@ -204,14 +170,14 @@ impl Row {
             return None;
         }
         let bytes: [u8; EXPIRY_LEN] =
-            self.0.slice[..EXPIRY_LEN].try_into().expect("a row with the expiry flag has expiry bytes");
+            self.0.payload()[..EXPIRY_LEN].try_into().expect("a row with the expiry flag has expiry bytes");
         Some(u64::from_le_bytes(bytes))
     }
 
     /// Returns the row's memory use: its allocation plus, for a collection, an estimate for the elements.
     #[must_use]
     pub fn memory(&self) -> usize {
-        OVERHEAD + self.0.slice.len() + self.header().collection.as_ref().map_or(0, |c| c.memory())
+        OVERHEAD + self.0.payload().len() + self.as_collection().map_or(0, |c| c.memory())
     }
 
     /// Overwrites the value in place with one of the same length. Does nothing and returns `false` if the row
@@ -226,14 +192,10 @@ impl Row {
     /// Modifies the value's bytes in place. Does nothing and returns `false` if the row is shared.
     pub(crate) fn alter(&mut self, version: u64, change: impl FnOnce(&mut [u8])) -> bool {
         let start = self.key_start() + self.header().key_len as usize;
-        self.0.with_arc_mut(|shared| match triomphe::Arc::get_mut(shared) {
-            Some(own) => {
-                own.header_mut().version = version;
-                change(&mut own.slice_mut()[start..]);
-                true
-            }
-            None => false,
-        })
+        let Some(own) = self.0.unique() else { return false };
+        own.header.version = version;
+        change(&mut own.payload[start..]);
+        true
     }
 
     /// Modifies the collection in place if `is_wanted` accepts it, and also returns whether it is now empty.
@@ -248,29 +210,23 @@ impl Row {
     where
         F: FnOnce(&mut Collection) -> R,
     {
-        self.0.with_arc_mut(|shared| {
-            let Some(own) = triomphe::Arc::get_mut(shared) else { return Err(change) };
-            let header = own.header_mut();
-            let Some(collection) = header.collection.as_mut().and_then(Arc::get_mut) else {
-                return Err(change);
-            };
-            if !is_wanted(collection) {
-                return Err(change);
-            }
-            header.version = version;
-            let result = change(collection);
-            header.flags = (header.flags & HAS_EXPIRY) | flags_of(collection);
-            Ok((result, collection.is_empty()))
-        })
+        let Some(own) = self.0.unique() else { return Err(change) };
+        let collection = own.collection.and_then(Option::as_mut).and_then(Arc::get_mut);
+        let Some(collection) = collection.filter(|collection| is_wanted(collection)) else {
+            return Err(change);
+        };
+        own.header.version = version;
+        let result = change(collection);
+        own.header.flags = (own.header.flags & HAS_EXPIRY) | flags_of(collection);
+        Ok((result, collection.is_empty()))
     }
 
     /// Extracts the collection for modification. It is moved out if the row is not shared. Otherwise the
     /// result shares its elements, so a snapshot's before-image costs one tree path and not the whole value.
-    pub(crate) fn into_collection(self) -> Option<Arc<Collection>> {
-        let mut shared = triomphe::Arc::from_thin(self.0);
-        match triomphe::Arc::get_mut(&mut shared) {
-            Some(own) => own.header.header.collection.take(),
-            None => shared.header.header.collection.clone(),
+    pub(crate) fn into_collection(mut self) -> Option<Arc<Collection>> {
+        match self.0.unique() {
+            Some(own) => own.collection?.take(),
+            None => self.as_collection().cloned(),
         }
     }
 
@@ -369,7 +325,20 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_56_bytes_fits_the_96_byte_size_class() {
+    fn the_last_of_many_threads_releases_the_collection() {
+        let hash = Arc::new(Collection::Hash(crate::collection::Hash::default()));
+        let rows = vec![Row::collection(7, Some(9), b"key", hash.clone()); 4];
+        std::thread::scope(|scope| {
+            for row in rows {
+                scope.spawn(move || assert!(vec![row; 1_000].iter().all(|row| row.key() == b"key")));
+            }
+        });
+        assert_eq!(Arc::strong_count(&hash), 1);
+        assert_eq!(Row::bytes(1, None, b"", b"").body(), b"");
+    }
+
+    #[test]
+    fn a_row_of_56_bytes_counts_as_96() {
         assert_eq!(Row::bytes(1, None, &[b'k'; 16], &[b'v'; 40]).memory(), 96);
         assert_eq!(size_of::<Option<Row>>(), 8);
     }
