@@ -21,6 +21,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the first such partitions are served without a barrier. The node has just received them from the leader.
 const INITIAL_LEASE: Duration = Duration::from_secs(3);
 
+/// The shards of each table in a group. The number does not grow with the cores, because a node may have thousands of
+/// partitions and placeholders, and a Raft group applies its writes one at a time.
+const GROUP_SHARDS: usize = 32;
+
 impl Catalog {
     /// Connects the catalog to a cluster. Only the first call has an effect.
     pub fn connect(self: &Arc<Self>, allocator: Weak<dyn GroupAllocator>, transport: Weak<dyn Transport>) {
@@ -54,7 +58,7 @@ impl Catalog {
     pub fn group_store(&self, clock: Box<dyn Clock>) -> StoreConfig {
         let sink = Some(self.local.feed.clone() as Arc<dyn Sink>);
         let hash_seed = self.group_hash_seed();
-        StoreConfig { sink, hash_seed, ..StoreConfig::new(clock) }.beside(self.store())
+        StoreConfig { sink, hash_seed, shards: GROUP_SHARDS, ..StoreConfig::new(clock) }.beside(self.store())
     }
 
     /// Returns an empty store for a disk-only replica whose trees are in `directory`. It shares the block cache of
