@@ -26,6 +26,8 @@ pub enum Failure {
     CrossGroup,
     /// Nothing was applied, because the node lacks the script with this digest. Sent from format level 18 on.
     NoScript,
+    /// Nothing was applied, because other writers kept interfering. Sent from format level 18 on.
+    Aborted,
 }
 
 impl Failure {
@@ -34,8 +36,12 @@ impl Failure {
         match Outcome::of(error) {
             Outcome::Rejected(rejected) => Some(Self::Rejected(rejected)),
             Outcome::Unknown => Some(Self::Unknown),
-            Outcome::Done if matches!(error, TableError::CrossGroup(_)) => Some(Self::CrossGroup),
-            Outcome::Done => matches!(error, TableError::DiscFull(_)).then_some(Self::DiscFull),
+            Outcome::Done => match error {
+                TableError::CrossGroup(_) => Some(Self::CrossGroup),
+                TableError::DiscFull(_) => Some(Self::DiscFull),
+                TableError::Aborted(_) | TableError::Conflict => Some(Self::Aborted),
+                _ => None,
+            },
         }
     }
 }

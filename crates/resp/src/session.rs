@@ -62,7 +62,7 @@ use following::TableSubscription;
 pub(crate) use following::{NewSubscription, table_of_channel};
 pub use freshness::CatchUpFuture;
 use freshness::Freshness;
-pub(crate) use guard::{TOO_MANY_CONFLICTS, origin};
+pub(crate) use guard::{origin, too_many_conflicts};
 use listening::Listening;
 use lookups::Lookups;
 use partition_pipeline::InFlight;

@@ -47,7 +47,9 @@ impl Host {
                     Some(Answer::Failed(Failure::CrossGroup, text)) if call.request.is_none() => {
                         Some(Answer::failure(text.into()))
                     }
-                    Some(Answer::Failed(Failure::NoScript, text)) if !self.catalog.has_batches() => {
+                    Some(Answer::Failed(Failure::NoScript | Failure::Aborted, text))
+                        if !self.catalog.has_batches() =>
+                    {
                         Some(Answer::failure(text.into()))
                     }
                     other => other,

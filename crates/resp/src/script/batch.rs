@@ -23,7 +23,7 @@ use crate::answer::Answer;
 use crate::host::Host;
 use crate::lanes::{Footprint, Lane, Lanes, Queued};
 use crate::protocol::ArgsBuf;
-use crate::session::{PendingReply, TOO_MANY_CONFLICTS};
+use crate::session::{PendingReply, too_many_conflicts};
 
 /// The most scripts in one commit.
 const SCRIPTS_MAX: usize = 128;
@@ -148,7 +148,7 @@ impl Batch {
                 },
             }
         }
-        self.jobs.into_iter().for_each(|queued| drop(queued.reply.send(TOO_MANY_CONFLICTS)));
+        self.jobs.into_iter().for_each(|queued| drop(queued.reply.send(too_many_conflicts())));
         Break(self.postponed)
     }
 

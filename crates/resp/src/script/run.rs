@@ -20,7 +20,7 @@ use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::routing::{Routed, run_across_groups};
-use crate::session::{PendingReply, ScriptContext, TOO_MANY_CONFLICTS};
+use crate::session::{PendingReply, ScriptContext, too_many_conflicts};
 
 /// Maximum run time of a script.
 pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);
@@ -260,6 +260,6 @@ impl Run<'static> {
             }
             contender.conflicted().await;
         }
-        TOO_MANY_CONFLICTS
+        too_many_conflicts()
     }
 }

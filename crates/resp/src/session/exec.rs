@@ -211,7 +211,7 @@ impl Session {
                 }
             }
         }
-        Execution::Done(guard::TOO_MANY_CONFLICTS)
+        Execution::Done(guard::too_many_conflicts())
     }
 
     /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
@@ -296,7 +296,7 @@ async fn exec_later(
             }
         }
     }
-    Err(guard::TOO_MANY_CONFLICTS)
+    Err(guard::too_many_conflicts())
 }
 
 /// The answers to all commands.

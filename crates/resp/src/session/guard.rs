@@ -12,6 +12,7 @@ use super::{Execution, Session, TrackedCall};
 use crate::answer::Answer;
 use crate::command::{Command, Decide, DecideAcross, Decision, FinishMany, TableKey, find, flag};
 use crate::error_reply;
+use crate::failure::Failure;
 use crate::protocol::Args;
 use crate::routing::run_across_groups;
 use crate::script::run::Work;
@@ -25,9 +26,10 @@ pub(super) const MAX_ATTEMPTS: usize = 1_000;
 const PLANNED: Work = Work::Steps(|workspace, args| workspace.run_planned(args));
 
 /// The reply after too many conflicts.
-pub(crate) const TOO_MANY_CONFLICTS: Answer = Answer::error(
-    "ABORTED the command was not applied, because other clients kept changing its keys; retry it",
-);
+pub(crate) fn too_many_conflicts() -> Answer {
+    let text = "ABORTED the command was not applied, because other clients kept changing its keys; retry it";
+    Answer::failed(Failure::Aborted, text)
+}
 
 /// The function that turns the rows a command has read into its writes or its reply.
 #[derive(Clone, Copy)]
@@ -202,7 +204,7 @@ impl Session {
             decider,
             args,
             lost,
-            |_, _, _| TOO_MANY_CONFLICTS,
+            |_, _, _| too_many_conflicts(),
             MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD,
         )
     }
@@ -233,7 +235,7 @@ impl Session {
                     Attempt::Submitted(again, then) => (result, finish) = (again, then),
                 }
             }
-            TOO_MANY_CONFLICTS
+            too_many_conflicts()
         }))
     }
 }

@@ -237,7 +237,7 @@ impl ScriptTransaction {
                 Err(error) => return Err(error_reply::from_table_error(&error)),
             }
         }
-        Err(guard::TOO_MANY_CONFLICTS)
+        Err(guard::too_many_conflicts())
     }
 
     /// Runs all commands once.

@@ -2,7 +2,8 @@
 //!
 //! A blocking command is tried immediately unless other clients are blocked on its keys (see `arrival.rs`), and
 //! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and in sessions without a client, it is
-//! tried only once. A command that finds a locked database or no quorum keeps waiting until its own timeout.
+//! tried only once. A command that finds a locked database or no quorum, or keeps losing to other writers, waits
+//! until its own timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,10 +21,11 @@ use crate::client_handle::ClientHandle;
 use crate::command::argument::{arg, integer};
 use crate::command::stream::read;
 use crate::command::{Command, START_IDS, find};
+use crate::failure::Failure;
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::{Caller, Routed};
 
-/// The pause before a blocked command is tried again on a database that is locked or has no quorum.
+/// The pause before a blocked command is tried again after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout used when a client sets none. It is longer than any process runs.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
@@ -85,8 +87,9 @@ struct Waiting {
     client_handle: Arc<ClientHandle>,
 }
 
-fn is_locked(answer: &Answer) -> bool {
-    answer.outcome() == Outcome::Rejected(Rejected::Locked)
+/// Whether an attempt has failed because of a move or of other writers.
+fn is_held_up(answer: &Answer) -> bool {
+    matches!(answer, Answer::Failed(Failure::Rejected(Rejected::Locked) | Failure::Aborted, _))
 }
 
 fn lacks_quorum(answer: &Answer) -> bool {
@@ -95,7 +98,7 @@ fn lacks_quorum(answer: &Answer) -> bool {
 
 /// Whether an attempt has taken nothing, and a later one may.
 fn must_wait(answer: &Answer) -> bool {
-    answer.is_null() || is_locked(answer) || lacks_quorum(answer)
+    answer.is_null() || is_held_up(answer) || lacks_quorum(answer)
 }
 
 impl Session {
@@ -227,7 +230,7 @@ impl Waiting {
     async fn finish(mut self, mut answer: Answer, until: Instant) -> Answer {
         while must_wait(&answer) {
             self.client_handle.can_unblock.store(true, Relaxed);
-            if is_locked(&answer) {
+            if is_held_up(&answer) {
                 sleep_until(until.min(Instant::now() + RETRY_PAUSE)).await;
                 if Instant::now() >= until {
                     return Reply::NullArray.into();
@@ -252,6 +255,13 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_that_has_lost_to_other_writers_keeps_waiting() {
+        let across_groups = Answer::refused(&mnemon_table::TableError::Aborted(String::new()));
+        assert!(must_wait(&across_groups) && must_wait(&crate::session::too_many_conflicts()));
+        assert!(!must_wait(&Answer::error("ABORTED is only the text of this error")));
+    }
 
     #[test]
     fn timeouts_are_seconds() {
