@@ -60,6 +60,10 @@ impl FormatLevel {
 
     /// Adds commits with several receipts, and scripts that are forwarded by their digest.
     pub const BATCHES: Self = Self(18);
+    /// Groups with partitions have preferred leaders, which all nodes try first.
+    pub const PREFERRED_LEADERS: Self = Self(18);
+    /// `SCRIPT LOAD` and `SCRIPT FLUSH` apply to all nodes.
+    pub const SHARED_SCRIPTS: Self = Self(18);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);

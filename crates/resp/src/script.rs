@@ -10,6 +10,7 @@ mod pending_commit;
 mod reach;
 pub(crate) mod reply;
 pub(crate) mod run;
+pub(crate) mod sharing;
 pub(crate) mod workspace;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -41,6 +42,7 @@ pub(crate) struct Scripts {
     #[expect(clippy::vec_box, reason = "an interpreter is moved out and back for each script")]
     idle: Mutex<Vec<Box<Interpreter>>>,
     running: Mutex<Vec<Arc<Signals>>>,
+    pub(crate) sharing: sharing::Sharing,
 }
 
 #[derive(Debug, Default)]

@@ -39,12 +39,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
+use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use mnemon_table::{SubscriptionStart, Table};
 
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
-use crate::command::{self, Command, Context, Found, Run, flag};
+use crate::command::{self, Command, Context, Family, Found, Run, flag};
 use crate::error_reply;
 use crate::failure::Failure;
 use crate::host::Host;
@@ -356,7 +357,13 @@ impl Session {
                 execution
             }
             Run::Session(run) => Execution::Done(run(self, args)),
-            Run::Host(run) => Execution::Done(run(&self.host, args)),
+            Run::Host(run) => {
+                let answer = run(&self.host, args);
+                match (command.family == Family::Scripting).then(|| self.host.scripts.sharing.pending()) {
+                    Some(Some(sent)) => Execution::Later(Box::pin(sent.map(|()| answer))),
+                    _ => Execution::Done(answer),
+                }
+            }
             Run::Control(run) | Run::Script(run) => run(self, args),
             Run::Stepwise(run) => self.run_steps(Work::Steps(run), args),
             Run::Schema(change) => match change(&context(&self.host, &self.database), args) {

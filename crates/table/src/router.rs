@@ -195,6 +195,13 @@ impl Router {
         others.map(|(name, node)| (name, peer(node))).collect()
     }
 
+    /// The other reachable members, if they accept [`Protocol::Scripts`].
+    #[must_use]
+    pub fn peers_for_scripts(&self) -> Vec<Peer> {
+        let members = self.has_level(FormatLevel::SHARED_SCRIPTS).then(|| self.other_members());
+        members.into_iter().flatten().filter_map(|(_, peer)| peer).collect()
+    }
+
     /// Runs a request, and returns each of its calls with its last reply.
     ///
     /// `split` returns the calls for the table's current layout, and a value that describes how to merge their

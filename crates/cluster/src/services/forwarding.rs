@@ -96,13 +96,15 @@ pub(crate) async fn serve(
     services.traffic.received.fetch_add(1, Relaxed);
     let reply = match protocol {
         Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
-        Protocol::Commands | Protocol::CommandsWithHeader if let Some(server) = services.clients() => {
+        Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Scripts
+            if let Some(server) = services.clients() =>
+        {
             server.serve(protocol, request, MAX_REPLY_BYTES).await
         }
         Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
         Protocol::Cut => catalog.admin().serve_cut(request).await,
         Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
-        Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Backup => None,
+        Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Scripts | Protocol::Backup => None,
     };
     reply.map_or(Reply::NoCopy, Reply::Ran)
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde_bytes::Bytes;
+
 use super::argument::{arg, integer, is};
 use super::channel::help;
 use super::entry::Subcommand;
@@ -12,6 +14,7 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::script::CachedScript;
 use crate::script::run::refused;
+use crate::script::sharing::Change;
 use crate::session::{Execution, Session};
 
 /// The subcommands of `SCRIPT`.
@@ -87,9 +90,13 @@ pub(super) fn eval(session: &mut Session, args: Args<'_>) -> Execution {
 /// `SCRIPT LOAD|EXISTS|FLUSH|KILL|HELP`
 pub(super) fn script(host: &Host, args: Args<'_>) -> Answer {
     let subcommand = arg(args, 1);
+    let share = |change| host.scripts.sharing.send(host.catalog.router().peers_for_scripts(), &change);
     match () {
         () if is("LOAD", subcommand) => match host.scripts.compile_and_cache(arg(args, 2), true) {
-            Ok(known) => Reply::bulk(known.script.digest()).into(),
+            Ok(known) => {
+                share(Change::Load(Bytes::new(arg(args, 2))));
+                Reply::bulk(known.script.digest()).into()
+            }
             Err(error) => refused(error),
         },
         () if is("EXISTS", subcommand) => {
@@ -102,6 +109,7 @@ pub(super) fn script(host: &Host, args: Args<'_>) -> Answer {
             }
             _ => {
                 host.scripts.forget();
+                share(Change::Flush);
                 Answer::OK
             }
         },

@@ -31,6 +31,9 @@ impl Host {
         max_bytes: usize,
     ) -> BoxFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
+            if protocol == Protocol::Scripts {
+                return self.receive_script_change(request).map(|()| Vec::new());
+            }
             let calls = wire::decode_calls(&self, protocol, request)?;
             let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
                 let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;

@@ -25,8 +25,6 @@ fn contended_scripts_and_pops_take_effect_once_on_every_strong_placement() {
             };
             assert_eq!(connect(0).say(&format!("T.PLACE db{database} {placement}")), Reply::OK);
             for keys in [["{t}a", "{t}b", "{t}c"], ["a", "b", "c"]] {
-                // Each node forgets the script, so that it must be sent along with a forwarded call.
-                (0..3).for_each(|node| assert_eq!(connect(node).say("SCRIPT FLUSH"), Reply::OK));
                 scripts_count_each_call_once(&connect, keys);
                 assert_eq!(connect(0).say(&format!("DEL {}", keys.join(" "))), Reply::Int(3));
                 pops_take_each_element_once(&connect, keys);
@@ -61,7 +59,13 @@ fn expected(reply: impl Fn(i64) -> Reply) -> BTreeSet<String> {
 fn scripts_count_each_call_once(connect: &(impl Fn(usize) -> Client + Sync), [a, b, c]: [&str; 3]) {
     let Reply::Bulk(digest) = connect(0).call(&["SCRIPT", "LOAD", SCRIPT]) else { panic!("no digest") };
     let digest = String::from_utf8(digest).unwrap();
-    assert_eq!(connect(0).call(&["EVALSHA", &digest, "2", a, b, c]), Reply::Int(1));
+    let evalsha = |node| connect(node).call(&["EVALSHA", &digest, "2", a, b, c]);
+    assert_eq!([2, 1].map(evalsha), [1, 2].map(Reply::Int), "all nodes know a loaded script");
+    assert_eq!(connect(1).say("SCRIPT FLUSH"), Reply::OK);
+    assert!([0, 1, 2].map(evalsha).iter().all(Reply::is_error), "all nodes have forgotten it");
+    // Only this node knows the script now, so it must be sent along with a forwarded call.
+    assert_eq!(connect(2).call(&["EVAL", SCRIPT, "2", a, b, c]), Reply::Int(3));
+    assert_eq!(evalsha(2), Reply::Int(4));
     assert_eq!(connect(0).say(&format!("DEL {a} {b} {c}")), Reply::Int(3));
     assert_eq!(replies(connect, |client| client.call(&["EVAL", SCRIPT, "2", a, b, c])), expected(Reply::Int));
     assert_eq!(connect(1).say(&format!("GET {b}")), Reply::bulk((CLIENTS * ROUNDS).to_string()));

@@ -22,6 +22,8 @@ pub enum Protocol {
     Group,
     /// Like `Commands`, after a header that applies to all of them.
     CommandsWithHeader,
+    /// A change of the cache of Lua scripts.
+    Scripts,
 }
 
 /// Finds the nodes of a replication group and sends requests to them.
