@@ -11,6 +11,7 @@ mod keys;
 mod lost_replies;
 mod merge;
 mod outbox;
+mod pipeline;
 mod queries;
 mod serve;
 mod split;
@@ -39,6 +40,7 @@ pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
+pub(crate) use pipeline::Stretch;
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
 /// The client on whose behalf commands are routed.

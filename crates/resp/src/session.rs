@@ -16,6 +16,7 @@ mod guard;
 mod listening;
 mod lookahead;
 mod lookups;
+mod one_group;
 mod partition_pipeline;
 mod plans;
 mod receipts;

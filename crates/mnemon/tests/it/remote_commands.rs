@@ -85,6 +85,7 @@ async fn commands_work_from_a_node_without_a_replica() {
         a_pipelined_read_sees_the_blocking_pop_before_it(node).await;
     }
     a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_database(far).await;
+    a_failing_command_does_not_affect_the_rest_of_its_pipeline(far).await;
     keyspace_events_follow_a_move_or_report_a_gap(near, far).await;
     stop(nodes).await;
 }
@@ -197,6 +198,27 @@ async fn a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_d
     local.send(&commands.join("\r\n")).await;
     for (step, command) in commands.iter().enumerate() {
         assert_eq!(partitioned.reply().await, local.reply().await, "step {step}: {command}");
+    }
+}
+
+async fn a_failing_command_does_not_affect_the_rest_of_its_pipeline(node: &Node) {
+    let mut client = Client::connect(node, 1).await;
+    client.check(&[("T.CREATE users ATTRS id:int,name UNIQUE name COPIES n1", "OK")]).await;
+    let steps = [
+        ("SET f text", "OK"),
+        ("LPUSH f x", "WRONGTYPE"),
+        ("APPEND f s", "5"),
+        ("GET f", "texts"),
+        ("LLEN f", "WRONGTYPE"),
+        ("STRLEN f", "5"),
+        ("T.WRITE users [1,7]", "OK"),
+        ("T.WRITE users [2,7]", "DUPLICATE"),
+        ("T.WRITE users [3,8]", "OK"),
+        ("T.DELETE users 1 2 3", "2"),
+    ];
+    client.send(&steps.map(|(command, _)| command).join("\r\n")).await;
+    for (command, expected) in steps {
+        assert_eq!(client.reply().await.split(' ').next(), Some(expected), "{command}");
     }
 }
 

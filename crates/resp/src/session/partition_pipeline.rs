@@ -17,7 +17,7 @@ use super::{Execution, PendingReply, Session};
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, flag};
 use crate::protocol::Args;
-use crate::routing::Routed;
+use crate::routing::{Routed, Stretch};
 
 /// Maximum number of forwarded commands in flight per client. Their replies are buffered in memory,
 /// regardless of size.
@@ -41,6 +41,8 @@ pub(super) struct InFlight {
     /// The partitioned tables that the commands name.
     tables: Vec<Box<[u8]>>,
     forwarded: usize,
+    /// Set if the commands are on a remote table without partitions.
+    pub(super) stretch: Option<Stretch>,
 }
 
 impl InFlight {
@@ -48,6 +50,7 @@ impl InFlight {
         self.slots.clear();
         self.tables.clear();
         self.forwarded = 0;
+        self.stretch = None;
     }
 
     /// Whether a command uses a table or database that may have been partitioned when a pending command on it started.

@@ -38,10 +38,12 @@ impl Session {
         }
         let may_route = self.may_route();
         let on_partition = if may_route { self.partition_of(command, args) } else { None };
-        let is_routed = may_route && on_partition.is_none() && self.needs_router(command, args);
-        if is_routed || self.changes_partition(command, args).is_some() {
-            // Wait for the earlier commands first, because a retry of this one must not be reordered with
-            // them.
+        let may_follow = match &self.in_flight.stretch {
+            Some(stretch) => stretch.accepts(&self.caller(), command, args),
+            // A retry of a routed command must not be reordered with the earlier ones.
+            None => !may_route || on_partition.is_some() || !self.needs_router(command, args),
+        };
+        if !may_follow || self.changes_partition(command, args).is_some() {
             return None;
         }
         self.last = (place, None);
@@ -50,6 +52,9 @@ impl Session {
             return Some(Execution::Done(answer));
         }
         match on_partition {
+            _ if let Some(stretch) = &mut self.in_flight.stretch => {
+                Some(Execution::Later(stretch.push(command, args)))
+            }
             Some(on) => self.begin_pipelined(&on),
             // The table's partitions have been merged, and an earlier write may still be retried on it.
             None if self.in_flight.has_table_of(command, args) => None,

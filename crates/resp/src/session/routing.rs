@@ -7,12 +7,12 @@ use std::sync::Arc;
 use mnemon_table::router::{Outcome, Rejected};
 use mnemon_table::{Partitioned, Table, TableError, check_whole};
 
-use super::{Execution, Session, Started};
+use super::{Execution, Session, Started, one_group};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, flag, info};
 use crate::protocol::Args;
-use crate::routing::{self, Caller, Routed, Slots};
+use crate::routing::{self, Caller, Routed, Slots, Stretch};
 
 /// A command whose keys are in one partition.
 pub(super) struct OnPartition<'a> {
@@ -68,7 +68,15 @@ impl Session {
         if let Some(on) = self.partition_of(command, args) {
             return Some(self.run_on_partition(&on));
         }
-        self.needs_router(command, args).then(|| Execution::Later(self.routed(command, args).run()))
+        if let Some(execution) = one_group::run(self, command, args) {
+            return Some(execution);
+        }
+        self.needs_router(command, args).then(|| {
+            let answering;
+            (self.in_flight.stretch, answering) = Stretch::begin(self.routed(command, args));
+            self.proposed = self.in_flight.stretch.is_some();
+            Execution::Later(answering)
+        })
     }
 
     pub(super) fn needs_router(&self, command: &Command, args: Args<'_>) -> bool {

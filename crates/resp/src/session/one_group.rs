@@ -1,0 +1,66 @@
+//! Runs a command such as `MGET` or `MSET` as one read or commit, if its keys are in several partitions of one local group.
+
+use std::sync::Arc;
+
+use mnemon_store::CommitResult;
+use mnemon_table::Table;
+
+use super::routing::is_rejected_by_move;
+use super::{Execution, Session, context, settle_many};
+use crate::command::{Command, Family, Plan, Run, Target};
+use crate::protocol::Args;
+use crate::routing::partitioning;
+
+/// Returns `None` if the router must run the command.
+pub(super) fn run(session: &mut Session, command: &'static Command, args: Args<'_>) -> Option<Execution> {
+    let (Run::Data(plan), host) = (command.run, session.host.clone()) else { return None };
+    let catalog = &host.catalog;
+    if command.family == Family::Table || session.speaks_cluster || catalog.has_moving_tables() {
+        return None;
+    }
+    let of = partitioning(catalog, command, args, session.number)
+        .filter(|of| catalog.has_two_phase_commit() && !catalog.router().lacks_lease(of))?;
+    let Plan::Many(Target::Database, mut ops, finish) = plan(&context(&host, &session.database), args) else {
+        return None;
+    };
+    let (directory, mut replicas) = (catalog.directory(), Vec::<Arc<Table>>::with_capacity(ops.len()));
+    for op in &mut ops {
+        let replica = directory.partition_here(&of.names()[of.of_key(op.op.key()?)])?;
+        let is_usable =
+            replica.check_open().is_ok() && !replica.answers_at_once() && !replica.may_have_moved();
+        if !is_usable || replicas.first().is_some_and(|first| first.id().slot() != replica.id().slot()) {
+            return None;
+        }
+        op.table = replica.id();
+        replicas.push(replica);
+    }
+    let result = if ops.iter().all(|op| op.op.is_read()) {
+        match session.catch_up(replicas.first().filter(|first| !first.has_prepared_writes())?) {
+            Some(Execution::Done(answer)) if is_rejected_by_move(&answer) => return None,
+            Some(behind) => return Some(behind),
+            None => {}
+        }
+        let read = catalog.read_here(ops, session.allows_stale_reads);
+        // Another group may accept writes to a partition that has been fenced or has left during the read.
+        if replicas.iter().any(|replica| replica.may_have_moved() || replica.is_remote()) {
+            return None;
+        }
+        if let CommitResult::Ready(Ok(applied)) = &read {
+            session.lookups.note_all(&applied.outcomes);
+        }
+        read
+    } else {
+        catalog.submit(Vec::new(), ops)
+    };
+    match settle_many(session.database.clone(), args, result, finish) {
+        Execution::Done(answer) if is_rejected_by_move(&answer) => None,
+        Execution::Later(answering) => {
+            let again = session.routed(command, args);
+            Some(Execution::Later(Box::pin(async move {
+                let answer = answering.await;
+                if is_rejected_by_move(&answer) { again.run().await } else { answer }
+            })))
+        }
+        done => Some(done),
+    }
+}
