@@ -2,6 +2,7 @@
 
 pub(crate) mod allocator;
 pub(crate) mod balancing;
+pub(crate) mod leaders;
 pub(crate) mod leavers;
 pub(crate) mod local_databases;
 pub(crate) mod node_choice;

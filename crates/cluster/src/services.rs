@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use crate::front_ends::{ClientServer, OperatorServer};
 use crate::membership::stopping::FORWARDED_MAX;
 use crate::network::peers::Peers;
+use crate::placement::leaders::Leaders;
 use client_ports::ClientPorts;
 use forwarding::Traffic;
 use operators::Reports;
@@ -34,6 +35,7 @@ pub(crate) struct Services {
     pub(crate) processes: OnceLock<Processes>,
     pub(crate) pubsub: Arc<PubSub>,
     client_ports: ClientPorts,
+    pub(crate) leaders: Leaders,
     pub(crate) reports: Reports,
     pub(crate) traffic: Traffic,
     /// Each request forwarded by another node holds one permit while it runs.
@@ -49,6 +51,7 @@ impl Services {
             processes: OnceLock::new(),
             pubsub: Arc::new(PubSub::new(peers)),
             client_ports: ClientPorts::default(),
+            leaders: Leaders::default(),
             reports: Reports::default(),
             traffic: Traffic::default(),
             forwarded: Semaphore::new(FORWARDED_MAX as usize),

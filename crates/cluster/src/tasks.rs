@@ -61,6 +61,7 @@ impl Tasks {
             balancer.controller.catalog.keep_partition_lease(balancer.partition_lease()).await;
         });
         tasks.add_for_member("balancing", status, |controller, main| Balancer { controller }.balance(main));
+        tasks.add_for_member("leaders", status, GroupController::balance_leaders);
         tasks.add_for_member("reconciler", status, reconcile_jobs);
         let cluster = status.clone();
         tasks.add_for_member("jobs", status, move |_, main| run_jobs(cluster.clone(), main));

@@ -17,8 +17,8 @@ use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
-    absent_nodes, backup_pause, forget_during_split, graceful_stops, guarantees, lost_replies, lost_target,
-    missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk,
+    absent_nodes, backup_pause, costs, forget_during_split, graceful_stops, guarantees, lost_replies,
+    lost_target, missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk,
     stalled_switch, turnover, two_copies,
 };
 use crate::timeline::{self, NodeLogs, note};
@@ -84,6 +84,10 @@ pub enum Mode {
     Substitutes,
     /// One writer on the first node, while the second and the third are restarted in turn.
     GracefulRestarts,
+    /// One writer on the first node, while the second is restarted and gets its leaderships back.
+    ReturningLeaders,
+    /// The messages and commits of pipelines and of commands on several partitions. Needs three nodes and no tables.
+    Costs,
     /// A stop of the node that decides transactions on a table of other nodes. Needs three nodes and no tables.
     StoppingPrimary,
     /// A stop of the only current copy of a RAM table. Needs five nodes and no tables.
@@ -172,6 +176,11 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
             create_tables(cluster).await;
             turnover::check(cluster).await;
         }
+        Mode::ReturningLeaders => {
+            create_tables(cluster).await;
+            costs::check_leaders_return(cluster).await;
+        }
+        Mode::Costs => costs::check_messages(cluster).await,
         Mode::GracefulRestarts => {
             create_tables(cluster).await;
             two_copies::check_graceful_restarts(cluster).await;

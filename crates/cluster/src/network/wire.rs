@@ -96,6 +96,8 @@ pub(crate) enum Request {
     Closing,
     /// The sender's disk has stalled. Older versions reject this.
     Stalled,
+    /// Make the sender the leader of a group, if it has caught up. Sent from format level 18 on.
+    HandOver { group: u32 },
 }
 
 impl Request {
@@ -107,6 +109,7 @@ impl Request {
             | Self::Remove { group, .. }
             | Self::RemoveSender { group }
             | Self::DemoteSender { group }
+            | Self::HandOver { group }
             | Self::Retire { group }
             | Self::CatchUp { group }
             | Self::IsMember { group, .. }

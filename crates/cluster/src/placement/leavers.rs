@@ -1,4 +1,4 @@
-//! The nodes that have asked the balancer to take their partitions away.
+//! The nodes that have asked the balancer to take their partitions or their leaderships away.
 
 use tokio::sync::watch;
 
@@ -10,6 +10,8 @@ pub(crate) struct Leavers {
     pub(crate) leaving: Departures,
     /// Nodes that have asked to be relieved of their partitions.
     pub(crate) overloaded: Departures,
+    /// Has this node for half an hour after it has given up its leaderships because of an alarm.
+    pub(crate) not_leading: Departures<1_800>,
     /// Has a receiver while this node is leaving, from the final check of its tables onwards. During that time, no
     /// table may enter a group that is only on this node.
     pub(crate) own_removal: watch::Sender<()>,

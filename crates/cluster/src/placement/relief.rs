@@ -14,6 +14,7 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 impl ClusterStatus {
     /// Makes other nodes the leaders of all groups that have another voter.
     pub async fn hand_over_leadership(&self) -> Result<(), String> {
+        self.controller.leavers.not_leading.add(self.peers.own());
         let mut kept = 0;
         for copy in self.copies.all().iter().filter(|copy| copy.member.status().borrow().voters.len() > 1) {
             hand_over(copy).await;

@@ -160,10 +160,7 @@ pub(crate) async fn demote_stopping_voter(main: &RaftReplica, copy: &GroupCopy, 
 
 /// If this node is the leader, transfers leadership so that the group avoids an election timeout.
 pub(crate) async fn hand_over(copy: &GroupCopy) {
-    let member = &copy.member;
-    let own = member.membership().member;
-    let mut status = member.status();
-    let now = status.borrow().clone();
+    let (own, now) = (copy.member.membership().member, copy.member.status().borrow().clone());
     if now.leader != Some(own) {
         return;
     }
@@ -172,10 +169,16 @@ pub(crate) async fn hand_over(copy: &GroupCopy) {
     };
     let is_there = |number: &u64| *number != own && copy.links.is_connected(*number) && !is_stalled(*number);
     if let Some(next) = now.voters.iter().copied().find(is_there) {
-        member.hand_over(next);
-        let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
-        if timeout(HAND_OVER_WITHIN, another).await.is_err() {
-            tracing::warn!("timed out transferring Raft leadership to another node");
-        }
+        hand_over_to(copy, next).await;
+    }
+}
+
+/// Transfers this node's leadership to a voter, and waits for the new leader.
+pub(crate) async fn hand_over_to(copy: &GroupCopy, voter: u64) {
+    let (own, mut status) = (copy.member.membership().member, copy.member.status());
+    copy.member.hand_over(voter);
+    let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
+    if timeout(HAND_OVER_WITHIN, another).await.is_err() {
+        tracing::warn!("timed out transferring Raft leadership to another node");
     }
 }

@@ -71,8 +71,9 @@ impl ClusterStatus {
             let holders = group.and_then(|group| self.controller.nodes_of(group));
             let place = |node: &u128| numbers.iter().position(|known| known == node);
             let mut holders: Vec<usize> = holders.unwrap_or_default().iter().filter_map(place).collect();
-            // Clients use the first holder, so spread that position evenly over the nodes.
-            holders.sort_by_key(|place| firsts[*place]);
+            // Clients use the first holder. That is the leader, unless one group would then get all their requests.
+            let leader = group.filter(|_| holders.len() < nodes.len()).and_then(|of| services.leaders.of(of));
+            holders.sort_by_key(|place| (Some(numbers[*place]) != leader, firsts[*place]));
             holders.first().into_iter().for_each(|place| firsts[*place] += 1);
             holders
         };

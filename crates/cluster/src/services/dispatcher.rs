@@ -22,6 +22,7 @@ use crate::network::wire::{
     CONSENSUS, Holding, PROCESSES, PUBLISHED, ReplicaState, Reply, Request, decode, encode,
 };
 use crate::placement::allocator::ClusterTables;
+use crate::placement::leaders::hand_over_on_request;
 use crate::replicas::failover::demote_stopping_voter;
 use crate::replicas::groups::GroupController;
 
@@ -222,6 +223,7 @@ async fn handle_group_request(
         Request::IsMember { .. } => Reply::Member,
         Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
         Request::DemoteSender { .. } => demote_stopping_voter(main, &copy, from.node).await,
+        Request::HandOver { .. } => hand_over_on_request(&copy, from.node).await,
         Request::Retire { group } => {
             copy.expect_removal(RETIRE_WITHIN + REMOVE_WITHIN);
             catalog.leave_group(group, true);

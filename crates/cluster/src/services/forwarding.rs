@@ -38,7 +38,9 @@ impl Transport for ClusterTables {
         let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
         nodes.retain(|node| peers.can_reach(NodeId(*node)));
         // If the connection closes or the node stalls during a request, its outcome is unknown.
-        nodes.sort_by_key(|node| (peers.stopping.has(NodeId(*node)), peers.is_avoided(NodeId(*node))));
+        let risk = |node| (peers.stopping.has(node), peers.is_avoided(node));
+        let leader = self.controller.services.leaders.of(group);
+        nodes.sort_by_key(|node| (risk(NodeId(*node)), Some(*node) != leader));
         nodes
     }
 

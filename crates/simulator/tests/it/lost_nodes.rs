@@ -52,6 +52,21 @@ fn a_table_gets_running_nodes_for_those_that_leave_or_are_lost() {
 }
 
 #[test]
+fn a_restarted_node_leads_its_partitions_again_and_no_write_fails() {
+    let table = |(name, storage): (&str, _)| TableSpec {
+        name: name.to_owned(),
+        placement: Placement { copies: Copies::Count(2), storage, partitions: Some(6), is_eventual: false },
+    };
+    let tables = [("t1", Storage::Disc), ("t2", Storage::Ram)].map(table).into();
+    assert_passes(&Scenario { tables, ..cluster(3) }, Mode::ReturningLeaders);
+}
+
+#[test]
+fn pipelines_and_commands_in_one_group_take_one_message_and_one_commit() {
+    assert_passes(&Scenario { tables: Vec::new(), ..cluster(3) }, Mode::Costs);
+}
+
+#[test]
 fn graceful_restarts_of_two_copies_fail_no_write_and_hardly_delay_one() {
     let table = |(name, storage): (&str, _)| TableSpec {
         name: name.to_owned(),
