@@ -276,6 +276,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     commands += 1;
                     let found = command::find_with_index(args.name());
                     let timing = timer.begin(found, consumed);
+                    session.is_followed = consumed < unread.len();
                     let execution = session.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.

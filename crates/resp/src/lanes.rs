@@ -35,6 +35,10 @@ impl Footprint {
         (!slots.is_empty()).then_some(Self { database, slots })
     }
 
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.database == other.database && self.slots.iter().any(|slot| other.slots.contains(slot))
+    }
+
     pub(crate) fn places(&self) -> impl Iterator<Item = Place> {
         self.slots.iter().map(|slot| (self.database, *slot))
     }

@@ -10,6 +10,7 @@ mod pending_commit;
 mod reach;
 pub(crate) mod reply;
 pub(crate) mod run;
+pub(crate) mod sequence;
 pub(crate) mod sharing;
 pub(crate) mod workspace;
 

@@ -176,6 +176,8 @@ pub struct Session {
     touched: bool,
     /// Whether the last command's commit is in flight and ordered before later ones.
     proposed: bool,
+    /// Whether more input has arrived after the current command.
+    pub(crate) is_followed: bool,
     freshness: Freshness,
     /// Whether the client accepts possibly stale local reads.
     allows_stale_reads: bool,
@@ -235,6 +237,7 @@ impl Session {
             lookups: Lookups::default(),
             touched: false,
             proposed: false,
+            is_followed: false,
             freshness: Freshness::default(),
             allows_stale_reads: false,
             may_wait: true,
@@ -332,6 +335,12 @@ impl Session {
     /// Runs a command on the node that has its rows.
     #[inline]
     fn run_anywhere(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
+        if matches!(command.run, Run::Script(_))
+            && self.is_followed
+            && let Some(execution) = self.begin_stretch(command, args)
+        {
+            return execution;
+        }
         if self.may_route()
             && let Some(execution) = self.route(command, args)
         {

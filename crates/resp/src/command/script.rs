@@ -13,7 +13,8 @@ use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::script::CachedScript;
-use crate::script::run::refused;
+use crate::script::run::{Work, refused};
+use crate::script::sequence::is_sequence;
 use crate::script::sharing::Change;
 use crate::session::{Execution, Session};
 
@@ -82,7 +83,8 @@ pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`
 pub(super) fn eval(session: &mut Session, args: Args<'_>) -> Execution {
     match parse_script_call(session.host(), args) {
-        Ok(call) => session.run_script(call, args),
+        Ok(call) => session.run_steps(Work::Script(call), args),
+        Err(_) if is_sequence(args) => session.run_steps(Work::Sequence, args),
         Err(refusal) => Execution::Done(refusal),
     }
 }

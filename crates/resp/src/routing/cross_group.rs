@@ -86,12 +86,14 @@ impl Caller {
 /// The position of the transaction that is to blame, if that is known, and the reason.
 type Blamed<T> = (Option<usize>, T);
 
-/// Runs transactions in order, and commits them as one. Only a single transaction may watch keys.
+/// Runs transactions in order, and commits them as one. Only a single transaction may watch keys. If the keys in
+/// `footprint` have recently conflicted, the rows that the commands name are locked at once.
 ///
 /// # Errors
 /// The reply to a failure, or `None` for a script that has run for longer than `within`.
 async fn commit_together(
     all: Arc<[Arc<RoutedTransaction>]>,
+    footprint: Option<&Footprint>,
     within: Duration,
 ) -> Result<Vec<Vec<Answer>>, Blamed<Option<Answer>>> {
     let commands = || all.iter().flat_map(|transaction| &transaction.commands);
@@ -104,6 +106,10 @@ async fn commit_together(
     let watched: Vec<_> = watched.collect::<Option<_>>().ok_or((None, Some(Reply::NullArray.into())))?;
     let (catalog, mut contention, mut first_failure) =
         (&all[0].caller.host.catalog, Contention::default(), None);
+    let batches = &all[0].caller.host.batches;
+    if footprint.is_some_and(|footprint| batches.is_contended(footprint)) {
+        lock_named_rows(&all, &mut contention).await;
+    }
     loop {
         let cause = match attempt(&all, &watched, &mut contention, (on_thread, within)).await {
             Ok(answers) => return Ok(answers),
@@ -115,12 +121,26 @@ async fn commit_together(
                 continue;
             }
         };
+        footprint.filter(|_| cause == TableError::Conflict).inspect(|keys| batches.record_conflict(keys));
         let since = *first_failure.get_or_insert_with(Instant::now);
         contention
             .await_retry(catalog, cause, since)
             .await
             .map_err(|cause| (None, Some(Answer::refused(&cause))))?;
     }
+}
+
+/// Skips the optimistic attempt, which would run all commands only to conflict. The next attempt reports any error.
+async fn lock_named_rows(all: &[Arc<RoutedTransaction>], contention: &mut Contention) {
+    let catalog = &all[0].caller.host.catalog;
+    let Ok(begun) = CrossGroupAttempt::begin(catalog.clone(), contention).await else { return };
+    let mut rows = CrossGroupRows::new(begun, false);
+    for transaction in all {
+        let Ok(named) = transaction.wanted_rows(&mut rows).await else { return };
+        named.iter().for_each(|(table, key, _)| drop(rows.attempt.row(*table, key)));
+    }
+    rows.attempt.abandon(contention);
+    drop(contention.await_retry(catalog, TableError::Conflict, Instant::now()).await);
 }
 
 async fn attempt(
@@ -195,7 +215,7 @@ impl RoutedTransaction {
 
     async fn commit_alone(self: Arc<Self>) -> Replies {
         self.check_watched_databases()?;
-        let replies = commit_together([self].into(), MAX_RUN_TIME).await;
+        let replies = commit_together([self].into(), None, MAX_RUN_TIME).await;
         let mut replies = replies.map_err(|(_, refusal)| {
             refusal.unwrap_or_else(|| refused(ScriptError::Stopped(Stop::TimedOut)))
         })?;

@@ -304,7 +304,7 @@ impl Selection {
 }
 
 /// Splits an array reply into its elements, without changing their encoding. Returns `None` for any other reply.
-fn elements(answer: &Answer, caller: &Caller) -> Option<Vec<Answer>> {
+pub(super) fn elements(answer: &Answer, caller: &Caller) -> Option<Vec<Answer>> {
     let bytes = match answer {
         Answer::All(answers) => return Some(answers.clone()),
         other if other.is_null() => return None,

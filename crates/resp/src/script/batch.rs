@@ -61,7 +61,7 @@ impl Batches {
         times.any(|time| since_boot() < *time + CONTENDED_FOR)
     }
 
-    fn record_conflict(&self, footprint: &Footprint) {
+    pub(crate) fn record_conflict(&self, footprint: &Footprint) {
         self.conflicts.lock().extend(footprint.places().take(1).map(|place| (place, since_boot())));
     }
 }

@@ -36,6 +36,8 @@ pub(super) const ATTEMPTS: usize = 1_000;
 /// A script, or a built-in command such as `SORT`, that reads and writes in several steps.
 pub(crate) enum Work {
     Script(ScriptCall),
+    /// The scripts of a [sequence](super::sequence).
+    Sequence,
     /// A built-in command.
     Steps(fn(&mut Workspace<'_>, Args<'_>) -> Answer),
 }
@@ -44,6 +46,7 @@ impl Work {
     pub(crate) fn may_write(&self, command: &Command) -> bool {
         match self {
             Self::Script(call) => call.may_write && call.known.script.writes(),
+            Self::Sequence => true,
             Self::Steps(_) => command.has(flag::WRITE),
         }
     }
@@ -159,6 +162,10 @@ impl Run<'_> {
             Work::Script(call) => {
                 run_in(&self.host.scripts, call, request, within, workspace).map(reply::answer_of)
             }
+            Work::Sequence => match workspace.run_script(request, within) {
+                Err(refusal) if !workspace.is_too_slow => return Break(Attempt::Answered(refusal)),
+                Ok(answer) | Err(answer) => Ok(answer),
+            },
             Work::Steps(steps) => Ok(steps(workspace, request)),
         };
         match result {
@@ -176,7 +183,11 @@ impl Run<'_> {
     }
 
     pub(super) fn is_long(&self) -> bool {
-        matches!(&self.work, Work::Script(call) if call.known.is_long.load(Ordering::Relaxed))
+        match &self.work {
+            Work::Script(call) => call.known.is_long.load(Ordering::Relaxed),
+            Work::Sequence => true,
+            Work::Steps(_) => false,
+        }
     }
 
     /// Runs the script on this thread if it is quick, and on a blocking thread otherwise.

@@ -16,11 +16,11 @@ use tokio::runtime::Handle;
 use super::cross_group_rows::CrossGroupRows;
 use super::pending_commit::{Executor, PendingCommit};
 use super::run::{MAX_RUN_TIME, refused, run_in};
-use super::{reach, reply};
+use super::{reach, reply, sequence};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::entry::fits;
-use crate::command::script::parse_script_call;
+use crate::command::script::{ScriptCall, parse_script_call};
 use crate::command::stream::read::timeout_index;
 use crate::command::{Command, Context, Family, Plan, Run, find, flag};
 use crate::error_reply;
@@ -111,6 +111,10 @@ impl<'h> Workspace<'h> {
     /// Returns the rows that were passed to [`with_rows`](Self::with_rows).
     pub(crate) fn take_rows(&mut self) -> Box<CrossGroupRows> {
         self.commit.cross_group.take().expect("`with_rows` was called")
+    }
+
+    pub(super) fn host(&self) -> &'h Host {
+        self.host
     }
 
     fn session(&mut self) -> &mut Session {
@@ -336,12 +340,21 @@ impl<'h> Workspace<'h> {
     /// # Errors
     /// The reply for a script that was stopped. Its writes are incomplete, so the transaction must not commit.
     pub(crate) fn run_script(&mut self, args: Args<'_>, within: Duration) -> Result<Answer, Answer> {
-        let call = match parse_script_call(self.host, args) {
-            Ok(call) => call,
-            Err(refusal) => return Ok(refusal),
-        };
+        if sequence::is_sequence(args) {
+            return sequence::run(self, args, within);
+        }
+        parse_script_call(self.host, args).map_or_else(Ok, |call| self.run_call(&call, args, within))
+    }
+
+    /// Like `run_script`, for a script that has been looked up.
+    pub(super) fn run_call(
+        &mut self,
+        call: &ScriptCall,
+        args: Args<'_>,
+        within: Duration,
+    ) -> Result<Answer, Answer> {
         let selected = self.selected();
-        let answer = run_in(&self.host.scripts, &call, args, within, self);
+        let answer = run_in(&self.host.scripts, call, args, within, self);
         self.is_too_slow |=
             within < MAX_RUN_TIME && matches!(answer, Err(ScriptError::Stopped(Stop::TimedOut)));
         let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));

@@ -41,7 +41,7 @@ pub(super) struct InFlight {
     /// The partitioned tables that the commands name.
     tables: Vec<Box<[u8]>>,
     forwarded: usize,
-    /// Set if the commands are on a remote table without partitions.
+    /// Set if the commands travel together.
     pub(super) stretch: Option<Stretch>,
 }
 

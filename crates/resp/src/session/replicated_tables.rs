@@ -29,7 +29,8 @@ impl Session {
     /// Runs a command while earlier commits are in flight. Returns `None` if it must wait for them.
     pub(crate) fn execute_pipelined(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
-        if self.reply_mode.is_muted() || !command.takes(args.len()) || !matches!(command.run, Run::Data(_)) {
+        let is_pipelined = matches!(command.run, Run::Data(_)) || self.in_flight.stretch.is_some();
+        if self.reply_mode.is_muted() || !command.takes(args.len()) || !is_pipelined {
             return None;
         }
         if command.waits != 0 && !blocking_timeout(command, args).is_ok_and(|wait| wait.is_zero()) {

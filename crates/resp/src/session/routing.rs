@@ -72,11 +72,17 @@ impl Session {
             return Some(execution);
         }
         self.needs_router(command, args).then(|| {
-            let answering;
-            (self.in_flight.stretch, answering) = Stretch::begin(self.routed(command, args));
-            self.proposed = self.in_flight.stretch.is_some();
-            Execution::Later(answering)
+            let stretch = self.is_followed.then(|| self.begin_stretch(command, args)).flatten();
+            stretch.unwrap_or_else(|| Execution::Later(self.routed(command, args).run()))
         })
+    }
+
+    /// Starts a command that the next ones of its pipeline may join. Returns `None` if it must run alone.
+    pub(super) fn begin_stretch(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
+        let caller = self.host.catalog.has_groups().then(|| self.caller())?;
+        let (stretch, answering) = Stretch::begin(caller, command, args)?;
+        (self.in_flight.stretch, self.proposed) = (Some(stretch), true);
+        Some(Execution::Later(answering))
     }
 
     pub(super) fn needs_router(&self, command: &Command, args: Args<'_>) -> bool {
@@ -137,9 +143,10 @@ impl Session {
 
     /// Called when the pending replies have arrived. Some of their commands may have run on other nodes.
     pub(crate) fn replies_arrived(&mut self) {
+        let had_stretch = self.in_flight.stretch.is_some();
         self.in_flight.clear();
         self.freshness.forget_table_names();
-        if self.may_route() {
+        if self.may_route() || had_stretch {
             self.freshness.keep_only_outages();
         }
     }

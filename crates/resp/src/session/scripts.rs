@@ -13,7 +13,6 @@ use super::exec::Queue;
 use super::watching::Watches;
 use super::{Execution, Session, TrackedCall, guard};
 use crate::answer::Answer;
-use crate::command::script::ScriptCall;
 use crate::command::{self, Command, Family};
 use crate::error_reply;
 use crate::host::Host;
@@ -99,13 +98,15 @@ impl Session {
         session
     }
 
-    pub(crate) fn database(&self) -> &Arc<Table> {
-        &self.database
+    /// Runs a script as the caller's own session would.
+    pub(crate) async fn run_detached(caller: &Caller, command: &'static Command, args: Args<'_>) -> Answer {
+        let mut session = Self::forwarded(&caller.host, caller.database, caller.version);
+        (session.user, session.speaks_cluster) = (caller.user.clone(), caller.speaks_cluster);
+        session.start_with(|session| session.run_anywhere(command, args)).await.await
     }
 
-    /// Runs a script.
-    pub(crate) fn run_script(&mut self, call: ScriptCall, args: Args<'_>) -> Execution {
-        self.run_steps(Work::Script(call), args)
+    pub(crate) fn database(&self) -> &Arc<Table> {
+        &self.database
     }
 
     /// Runs work that reads and writes in steps.

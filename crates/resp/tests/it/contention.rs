@@ -28,6 +28,7 @@ fn contended_scripts_and_pops_take_effect_once_on_every_strong_placement() {
                 scripts_count_each_call_once(&connect, keys);
                 assert_eq!(connect(0).say(&format!("DEL {}", keys.join(" "))), Reply::Int(3));
                 pops_take_each_element_once(&connect, keys);
+                (0..3).for_each(|node| pipelined_scripts_keep_their_order_and_errors(connect(node), keys));
             }
             if database == 0 {
                 a_script_selects_the_local_database_of_its_own_node(&connect);
@@ -69,6 +70,24 @@ fn scripts_count_each_call_once(connect: &(impl Fn(usize) -> Client + Sync), [a,
     assert_eq!(connect(0).say(&format!("DEL {a} {b} {c}")), Reply::Int(3));
     assert_eq!(replies(connect, |client| client.call(&["EVAL", SCRIPT, "2", a, b, c])), expected(Reply::Int));
     assert_eq!(connect(1).say(&format!("GET {b}")), Reply::bulk((CLIENTS * ROUNDS).to_string()));
+}
+
+fn pipelined_scripts_keep_their_order_and_errors(mut client: Client, [a, b, c]: [&str; 3]) {
+    let count = format!("EVAL return(redis.call([[INCR]],KEYS[2])) 2 {a} {b}\r\n");
+    let raises = format!("EVAL redis.call([[INCR]],KEYS[2])error([[raised]]) 2 {a} {b}\r\n");
+    let invalid = format!("EVAL )( 2 {a} {c}\r\n");
+    let parts =
+        [count.repeat(3), raises, count.repeat(20), invalid, count, format!("GET {b}\r\nDEL {b}\r\n")];
+    client.send_bytes(parts.concat().as_bytes());
+    for number in 1..=25 {
+        assert!(number != 25 || client.receive().0.is_error(), "the invalid script fails alone");
+        let reply = client.receive().0;
+        assert!(
+            if number == 4 { reply.is_error() } else { reply == Reply::Int(number) },
+            "{number}: {reply:?}"
+        );
+    }
+    assert_eq!([client.receive().0, client.receive().0], [Reply::bulk("25"), Reply::Int(1)]);
 }
 
 fn pops_take_each_element_once(connect: &(impl Fn(usize) -> Client + Sync), [a, b, c]: [&str; 3]) {

@@ -20,7 +20,7 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
 }
 
 /// The requests that a node forwards for a pipeline, and the commits that the observer applies for it.
-async fn cost(cluster: &Rc<Cluster>, node: usize, database: usize, commands: &[String]) -> [u64; 2] {
+async fn cost(cluster: &Rc<Cluster>, node: usize, database: &str, commands: &[String]) -> [u64; 2] {
     let counts = async || {
         [
             metric(cluster, node, "mnemon_forwarded_requests_total").await,
@@ -40,11 +40,13 @@ pub(crate) async fn check_messages(cluster: &Rc<Cluster>) {
     retry(cluster, "T.PLACE db2 PARTITIONS 8 COPIES 3 STORAGE ram").await;
     until_redundant(cluster).await;
     let each = |command: &str| Vec::from_iter((0..16).map(|key| command.replace('#', &key.to_string())));
-    assert_eq!(cost(cluster, REMOTE, 1, &each("SET k# v")).await, [1, 1], "16 writes without a replica");
-    assert_eq!(cost(cluster, REMOTE, 1, &each("GET k#")).await, [1, 0], "16 reads without a replica");
+    assert_eq!(cost(cluster, REMOTE, "1", &each("SET k# v")).await, [1, 1], "16 writes without a replica");
+    assert_eq!(cost(cluster, REMOTE, "1", &each("GET k#")).await, [1, 0], "16 reads without a replica");
+    let scripts = each("EVAL return(redis.call('INCR',KEYS[1])) 1 n");
+    assert_eq!(cost(cluster, REMOTE, "1", &scripts).await, [1, 1], "16 scripts on one key");
     let all = |command: &str, arguments: &str| [format!("{command} {}", each(arguments).join(" "))];
-    assert_eq!(cost(cluster, OBSERVER, 2, &all("MSET", "k# v")).await, [0, 1], "MSET in one group");
-    assert_eq!(cost(cluster, OBSERVER, 2, &all("MGET", "k#")).await, [0, 0], "MGET in one group");
+    assert_eq!(cost(cluster, OBSERVER, "2", &all("MSET", "k# v")).await, [0, 1], "MSET in one group");
+    assert_eq!(cost(cluster, OBSERVER, "2", &all("MGET", "k#")).await, [0, 0], "MGET in one group");
 }
 
 /// Whether a node leads at least a quarter of the partitions of every table.

@@ -20,12 +20,12 @@ fn incremented(reply: &Reply) -> u64 {
 impl TableClient {
     pub(super) async fn increment(&mut self, number: u64) -> Result<(), Failure> {
         let form = self.random.below(6);
+        let can_watch = self.table().database().is_some() && !self.table().is_eventual();
         if form == 0 {
-            return self.pipeline_counters().await;
+            return self.pipeline_counters(can_watch && number == 0).await;
         }
         let call = self.begin(&format!("counter{number}"));
         let command = self.increment_command(&call.key);
-        let can_watch = self.table().database().is_some() && !self.table().is_eventual();
         let result = match form {
             1 | 2 if can_watch => self.increment_watched(&call.key).await,
             1 => self.client.transaction(&[command]).await.map(|replies| incremented(&replies[0])),
@@ -59,13 +59,16 @@ impl TableClient {
         self.client.transaction(&[format!("SET {key} {value}")]).await.map(|_| value)
     }
 
-    /// Sends reads and increments in one pipeline. The counters may be in different partitions.
-    async fn pipeline_counters(&mut self) -> Result<(), Failure> {
+    /// Sends reads and increments in one pipeline. The counters may be in different partitions, unless scripts
+    /// increment them.
+    async fn pipeline_counters(&mut self, with_scripts: bool) -> Result<(), Failure> {
         let (mut calls, mut commands) = (Vec::new(), Vec::new());
         for _ in 0..PIPELINED {
             let (is_write, number) = (self.random.chance(60), self.random.below(KEYS));
-            let call = self.begin(&format!("counter{number}"));
-            commands.push(if is_write {
+            let call = self.begin(&format!("counter{}", if with_scripts { 0 } else { number }));
+            commands.push(if is_write && with_scripts {
+                format!("EVAL return(redis.call('INCR',KEYS[1])) 1 {}", call.key)
+            } else if is_write {
                 self.increment_command(&call.key)
             } else {
                 self.read_command(&call.key)

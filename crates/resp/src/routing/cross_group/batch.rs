@@ -21,8 +21,8 @@ type Job = Queued<Arc<RoutedTransaction>>;
 pub(super) async fn drive(mut lane: Lane<Arc<RoutedTransaction>>) {
     while let Some(mut jobs) = lane.next_batch(COMMANDS_MAX) {
         while !jobs.is_empty() {
-            match commit_together(jobs.iter().map(|queued| queued.job.clone()).collect(), RUN_TIME_MAX).await
-            {
+            let transactions = jobs.iter().map(|queued| queued.job.clone()).collect();
+            match commit_together(transactions, Some(&jobs[0].footprint), RUN_TIME_MAX).await {
                 Ok(replies) => {
                     for (queued, answers) in jobs.drain(..).zip(replies) {
                         drop(queued.reply.send(only_reply(Ok(answers))));
