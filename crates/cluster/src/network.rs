@@ -10,3 +10,4 @@ pub(crate) mod peers;
 pub(crate) mod secrets;
 pub(crate) mod sightings;
 pub(crate) mod wire;
+pub(crate) mod workers;

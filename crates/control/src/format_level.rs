@@ -64,6 +64,10 @@ impl FormatLevel {
     pub const PREFERRED_LEADERS: Self = Self(18);
     /// `SCRIPT LOAD` and `SCRIPT FLUSH` apply to all nodes.
     pub const SHARED_SCRIPTS: Self = Self(18);
+    /// Adds the reads of transactions that buffer their writes on the coordinator.
+    pub const POINT_READS: Self = Self(18);
+    /// Adds a connection between nodes for each worker thread.
+    pub const DATA_CONNECTIONS: Self = Self(18);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);

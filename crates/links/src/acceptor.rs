@@ -22,7 +22,7 @@ use crate::hello::Purpose;
 use crate::identity::NodeId;
 use crate::local::{HANDSHAKE_WITHIN, Local, Task};
 use crate::queue::Queue;
-use crate::tls::{Socket, prepare};
+use crate::tls::{Socket, adopt, prepare};
 
 /// The maximum number of unauthenticated connections. Further connections wait in the listen backlog.
 const MAX_UNAUTHENTICATED: usize = 64;
@@ -30,6 +30,8 @@ const MAX_UNAUTHENTICATED: usize = 64;
 const REPLY_BYTES: usize = 64 << 20;
 /// The maximum number of requests in progress, across all nodes.
 const MAX_INBOUND_REQUESTS: usize = 65_536;
+/// Single calls are numbered from here among a node's connections. The other purposes have fixed places.
+const FIRST_CALL_PLACE: u64 = 512;
 /// The back-off after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -100,31 +102,36 @@ fn admit(local: &Arc<Local>, own: NodeId, stream: TlsStream<Socket>, met: Handsh
         Purpose::Consensus => 0,
         Purpose::Bulk => 1,
         Purpose::Urgent => 2,
+        Purpose::Data(index) => 3 + u64::from(index),
         Purpose::Call => {
-            let last = incoming.range((node, 0)..=(node, u64::MAX)).next_back();
-            last.map_or(3, |((_, place), _)| place + 1).max(3)
+            let last = incoming.range((node, FIRST_CALL_PLACE)..=(node, u64::MAX)).next_back();
+            last.map_or(FIRST_CALL_PLACE, |((_, place), _)| place + 1)
         }
     };
     if purpose != Purpose::Call {
         local.link_log.met(node);
         if let Some(known) = local.known.read().get(&node) {
-            known.urgent.skip_reconnect_delay();
-            known.consensus.skip_reconnect_delay();
+            known.skip_reconnect_delays();
         }
     }
     // The peer has abandoned its previous connection. That connection's remaining frames must not be
     // delivered after frames from the new one.
     let earlier = incoming.remove(&(node, place));
     let queue = Arc::new(Queue::new(REPLY_BYTES));
-    let task = local.spawn(serve(stream, Incoming { local: local.clone(), handler, met, queue }, earlier));
-    incoming.insert((node, place), task);
+    let worker = if let Purpose::Data(index) = purpose { local.workers.of(index.into()) } else { None };
+    let endpoint = Incoming { local: local.clone(), handler, met, queue };
+    let serving = serve(stream, endpoint, earlier, worker.is_some());
+    incoming.insert((node, place), Task::spawn(worker.unwrap_or(&local.runtime), serving));
 }
 
-async fn serve(stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Task>) {
+async fn serve(mut stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Task>, has_moved: bool) {
     if let Some(earlier) = earlier {
         earlier.stop().await;
     }
     let node = endpoint.met.peer.node;
+    if has_moved && let Err(cause) = adopt(stream.get_mut().0) {
+        tracing::debug!(%node, %cause, "a connection from a node stays with the runtime that has accepted it");
+    }
     let connection = Connection::new(&endpoint.met, &endpoint.queue, &endpoint.local.shared_state);
     let cause = connection.run(stream, &endpoint).await;
     tracing::debug!(%node, %cause, "a connection from a node has closed");
@@ -168,7 +175,7 @@ impl Incoming {
         let promised = PendingReply { queue: self.queue.clone(), number, body: None };
         let answer = self.handler.answer(self.met.peer.clone(), request);
         let work = async move { promised.keep(answer.await) };
-        self.local.answers.lock().spawn_on(work, &self.local.runtime);
+        self.local.answers.lock().spawn(work);
     }
 }
 

@@ -139,7 +139,8 @@ impl<'a> Connection<'a> {
                 self.fill_heartbeat(&mut batch);
                 to.write_all(&batch).await?;
                 to.flush().await?;
-            } else if !self.queue.is_empty() {
+            } else if !self.queue.is_empty() && !self.is_finishing.load(Relaxed) {
+                // A request on a connection that is finishing would get no reply, so it waits for the next one.
                 self.shared_state.wait_until_sendable(self.node).await;
                 let mut waiting = self.queue.take().filter(|entry| endpoint.is_wanted(entry));
                 loop {

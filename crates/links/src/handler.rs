@@ -26,7 +26,7 @@ pub trait Handler: Send + Sync + 'static {
     fn lost(&self, node: NodeId);
 
     /// Reports that a connection to the node closed, or that it has been silent for `silence` (one second).
-    /// Called on every close except of [`Class::Bulk`], even if nothing was lost. Must not block.
+    /// Called on every close of [`Class::Urgent`] or [`Class::Consensus`], even if nothing was lost. Must not block.
     fn parted(&self, _node: NodeId, _silence: Duration) {}
 }
 
@@ -42,4 +42,14 @@ pub enum Class {
     Consensus,
     /// Large messages. The connection is opened on demand and closed after ten idle seconds.
     Bulk,
+    /// Like `Consensus`, on the connection of the [worker](crate::Links::set_workers) for this key. That connection is
+    /// opened on demand, like that of `Bulk`.
+    Data(u32),
+}
+
+impl Class {
+    /// Whether the loss of the connection says something about the node.
+    pub(crate) fn watches_node(self) -> bool {
+        matches!(self, Self::Urgent | Self::Consensus)
+    }
 }

@@ -44,6 +44,8 @@ pub(crate) enum Purpose {
     /// A single request to a node that is known only by its address.
     Call,
     Urgent,
+    /// The connection of the dialler's worker with this index.
+    Data(u8),
 }
 
 /// A node's identity and its proof of the secret.

@@ -178,6 +178,7 @@ impl Link {
             Class::Urgent => Purpose::Urgent,
             Class::Consensus => Purpose::Consensus,
             Class::Bulk => Purpose::Bulk,
+            Class::Data(index) => Purpose::Data(index as u8),
         };
         let mut delay = FIRST_DELAY;
         let mut away_since = None;
@@ -200,7 +201,7 @@ impl Link {
                     };
                     self.is_up.store(false, Ordering::Relaxed);
                     self.fail_sent(&address);
-                    if self.class != Class::Bulk {
+                    if self.class.watches_node() {
                         local.notify_disconnected(self.node, Duration::ZERO);
                     }
                     if connection.may_have_lost(&end) {
@@ -286,7 +287,7 @@ impl Endpoint for Outgoing<'_> {
     }
 
     fn on_silence(&self) {
-        if self.link.class != Class::Bulk {
+        if self.link.class.watches_node() {
             self.local.notify_disconnected(self.link.node, BEAT * HUSHED_BEATS);
         }
     }

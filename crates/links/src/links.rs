@@ -19,12 +19,13 @@ use crate::handler::{Class, Handler};
 use crate::handshake;
 use crate::hello::MAX_NAME_BYTES;
 use crate::identity::NodeId;
-use crate::link::{Link, Reachability};
+use crate::link::Reachability;
 use crate::link_log::LinkLog;
-use crate::local::{Known, Local};
+use crate::local::{Known, Local, Task};
 use crate::secret::Secret;
 use crate::shared_state::SharedState;
 use crate::tls::Tls;
+use crate::workers::Workers;
 
 /// How long [`Links::shutdown`] waits for queued messages to be delivered.
 const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,7 +58,8 @@ pub(crate) struct Owner {
 
 impl Links {
     /// Binds the listen address. Other nodes can then connect, but wait until [`Links::serve`] is called.
-    /// Must be called in a tokio runtime with timers and I/O enabled; all tasks run on that runtime.
+    /// Must be called in a tokio runtime with timers and I/O enabled; all tasks but those of
+    /// the [workers](Links::set_workers) run on that runtime.
     ///
     /// # Errors
     /// `Unprotected` if other machines can reach the address and there is no secret; `EmptySecret`;
@@ -89,6 +91,7 @@ impl Links {
             run: handshake::random(),
             shared_state: SharedState::default(),
             runtime: Handle::current(),
+            workers: Workers::default(),
             handler: RwLock::new(None),
             known: RwLock::default(),
             kept: RwLock::default(),
@@ -107,7 +110,8 @@ impl Links {
         let local = &self.0.local;
         *local.handler.write() = Some(handler);
         if let Some(listener) = self.0.listener.lock().take() {
-            *local.acceptor.lock() = Some(local.spawn(acceptor::accept(local.clone(), listener)));
+            *local.acceptor.lock() =
+                Some(Task::spawn(&local.runtime, acceptor::accept(local.clone(), listener)));
         }
     }
 
@@ -166,15 +170,10 @@ impl Links {
         let is_kept = local.kept.read().as_ref().is_none_or(|kept| kept.contains(&node));
         match known.entry(node) {
             btree_map::Entry::Occupied(known) => {
-                known.get().links().into_iter().for_each(|link| link.move_to(address));
+                known.get().links().for_each(|link| link.move_to(address));
             }
             btree_map::Entry::Vacant(place) => {
-                let link = |class, is_kept| Arc::new(Link::new(node, class, address, is_kept));
-                let (urgent, consensus) = (link(Class::Urgent, is_kept), link(Class::Consensus, is_kept));
-                let bulk = link(Class::Bulk, false);
-                let tasks =
-                    [&urgent, &consensus, &bulk].map(|link| local.spawn(link.clone().keep(local.clone())));
-                place.insert(Known { urgent, consensus, bulk, tasks });
+                place.insert(Known::start(local, node, address, is_kept));
             }
         }
     }
@@ -213,8 +212,8 @@ impl Links {
         if message.len() > MAX_BODY_BYTES {
             return false;
         }
-        let known = self.0.local.known.read();
-        known.get(&to).is_some_and(|known| known.link(class).queue.push(Kind::Message, message))
+        let (known, workers) = (self.0.local.known.read(), &self.0.local.workers);
+        known.get(&to).is_some_and(|known| known.link(class, workers).queue.push(Kind::Message, message))
     }
 
     /// Returns the currently connected nodes, ordered by ID.
@@ -279,7 +278,7 @@ impl Links {
         known.values().flat_map(Known::links).for_each(|link| link.queue.close());
         let until = Instant::now() + SHUTDOWN_FLUSH_TIMEOUT;
         for known in known.values_mut() {
-            for (link, task) in known.links().map(Arc::clone).into_iter().zip(&mut known.tasks) {
+            for (link, task) in Vec::from_iter(known.links().cloned()).into_iter().zip(&mut known.tasks) {
                 if link.is_up() {
                     // If this times out, the task is stopped below.
                     let _ = timeout_at(until, task.ended()).await;

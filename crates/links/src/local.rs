@@ -18,6 +18,7 @@ use crate::link_log::LinkLog;
 use crate::secret::Secret;
 use crate::shared_state::SharedState;
 use crate::tls::Tls;
+use crate::workers::Workers;
 
 /// The timeout from connecting to the end of the handshake.
 pub(crate) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
@@ -33,6 +34,7 @@ pub(crate) struct Local {
     pub(crate) run: [u8; RUN_BYTES],
     pub(crate) shared_state: SharedState,
     pub(crate) runtime: Handle,
+    pub(crate) workers: Workers,
     pub(crate) handler: RwLock<Option<Arc<dyn Handler>>>,
     /// The nodes with a known address.
     pub(crate) known: RwLock<BTreeMap<NodeId, Known>>,
@@ -51,29 +53,55 @@ pub(crate) struct Local {
 pub(crate) struct Known {
     pub(crate) urgent: Arc<Link>,
     pub(crate) consensus: Arc<Link>,
-    pub(crate) bulk: Arc<Link>,
+    bulk: Arc<Link>,
+    /// One link for each worker.
+    data: Vec<Arc<Link>>,
     /// The task of each link, in the order of [`Known::links`].
-    pub(crate) tasks: [Task; 3],
+    pub(crate) tasks: Vec<Task>,
 }
 
 impl Known {
-    pub(crate) fn link(&self, class: Class) -> &Arc<Link> {
+    /// Starts the links to a node.
+    pub(crate) fn start(local: &Arc<Local>, node: NodeId, address: &str, is_kept: bool) -> Self {
+        let mut tasks = Vec::new();
+        let mut start = |class: Class, runtime: &Handle| {
+            let link = Arc::new(Link::new(node, class, address, is_kept && class.watches_node()));
+            tasks.push(Task::spawn(runtime, link.clone().keep(local.clone())));
+            link
+        };
+        let [urgent, consensus, bulk] =
+            [Class::Urgent, Class::Consensus, Class::Bulk].map(|class| start(class, &local.runtime));
+        let data =
+            (0..).zip(local.workers.all()).map(|(index, worker)| start(Class::Data(index), worker)).collect();
+        Self { urgent, consensus, bulk, data, tasks }
+    }
+
+    pub(crate) fn link(&self, class: Class, workers: &Workers) -> &Arc<Link> {
         match class {
             Class::Urgent => &self.urgent,
-            Class::Consensus => &self.consensus,
             Class::Bulk => &self.bulk,
+            Class::Data(key) if workers.are_dialling() && !self.data.is_empty() => {
+                &self.data[key as usize % self.data.len()]
+            }
+            Class::Consensus | Class::Data(_) => &self.consensus,
         }
     }
 
-    pub(crate) fn links(&self) -> [&Arc<Link>; 3] {
-        [&self.urgent, &self.consensus, &self.bulk]
+    pub(crate) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        [&self.urgent, &self.consensus, &self.bulk].into_iter().chain(&self.data)
+    }
+
+    /// Dials the node at once on all links that need a connection, except the one for bulk data.
+    pub(crate) fn skip_reconnect_delays(&self) {
+        [&self.urgent, &self.consensus]
+            .into_iter()
+            .chain(&self.data)
+            .for_each(|link| link.skip_reconnect_delay());
     }
 
     /// Fails the node's pending calls and closes its queues.
-    pub(crate) fn hang_up(self) -> [Task; 3] {
-        for link in self.links() {
-            link.hang_up();
-        }
+    pub(crate) fn hang_up(self) -> Vec<Task> {
+        self.links().for_each(|link| link.hang_up());
         self.tasks
     }
 }
@@ -84,10 +112,6 @@ pub(crate) struct Task(JoinHandle<()>);
 impl Local {
     pub(crate) fn node(&self) -> NodeId {
         *self.node.lock()
-    }
-
-    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Task {
-        Task(self.runtime.spawn(work))
     }
 
     /// Notifies the handler that messages to `node` may be lost.
@@ -126,6 +150,10 @@ impl Local {
 }
 
 impl Task {
+    pub(crate) fn spawn(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(runtime.spawn(work))
+    }
+
     pub(crate) fn is_finished(&self) -> bool {
         self.0.is_finished()
     }

@@ -19,6 +19,14 @@ use crate::queue::Queue;
 /// Requests of at least this length use the bulk connection.
 const LARGE_REQUEST: usize = 64 << 10;
 
+impl Class {
+    /// This class, or `Bulk` for a request that would delay others.
+    #[must_use]
+    pub fn unless_large(self, request: &[u8]) -> Self {
+        if request.len() < LARGE_REQUEST { self } else { Self::Bulk }
+    }
+}
+
 impl Links {
     /// Sends a request to `to` and waits up to `within` for the reply.
     ///
@@ -31,8 +39,7 @@ impl Links {
         request: Vec<u8>,
         within: Duration,
     ) -> Result<Vec<u8>, ClusterError> {
-        let class = if request.len() < LARGE_REQUEST { Class::Consensus } else { Class::Bulk };
-        self.call_on(to, class, request, within).await
+        self.call_on(to, Class::Consensus.unless_large(&request), request, within).await
     }
 
     /// Sends a request on the connection of `class`, in order with that class's messages.
@@ -47,7 +54,8 @@ impl Links {
         within: Duration,
     ) -> Result<Vec<u8>, ClusterError> {
         check_length(&request)?;
-        let link = self.0.local.known.read().get(&to).map(|known| known.link(class).clone());
+        let local = &self.0.local;
+        let link = local.known.read().get(&to).map(|known| known.link(class, &local.workers).clone());
         let link = link.ok_or(ClusterError::Unknown { node: to })?;
         let name = || link.describe();
         let call = link.calls.begin();

@@ -32,6 +32,16 @@ pub(crate) fn prepare(stream: TcpStream) -> io::Result<Socket> {
     Ok(BufReader::with_capacity(READ_BYTES, stream))
 }
 
+/// Registers a socket with the current runtime, so that the thread that has accepted it no longer polls it.
+pub(crate) fn adopt(socket: &mut Socket) -> io::Result<()> {
+    if let Some(registered) = socket.get_ref().socket() {
+        let duplicate = socket2::SockRef::from(registered).try_clone()?;
+        duplicate.set_nonblocking(true)?;
+        *socket.get_mut() = tokio::net::TcpStream::from_std(duplicate.into())?.into();
+    }
+    Ok(())
+}
+
 /// A node's TLS client and server.
 pub(crate) struct Tls {
     pub(crate) connector: TlsConnector,

@@ -78,7 +78,8 @@ impl Node {
         Box::pin(Self::start_parts(settings))
     }
 
-    async fn start_parts(settings: NodeBuilder) -> Result<Self, NodeError> {
+    async fn start_parts(mut settings: NodeBuilder) -> Result<Self, NodeError> {
+        settings.cluster.workers = settings.servers.io_threads();
         let (name, data) = (settings.name, settings.data);
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };

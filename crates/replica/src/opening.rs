@@ -118,8 +118,8 @@ impl Opening {
         &self.raft_replica
     }
 
-    /// Loads the tables and starts the member on its own thread. A RAM member also gets a task on the current
-    /// tokio runtime, if there is one. Blocks while the tables load.
+    /// Loads the tables and starts the member on its own thread. A RAM member also gets a task on the runtime of
+    /// its links, if there is one. Blocks while the tables load.
     ///
     /// # Errors
     /// `Disc` or `Thread` if a thread cannot be spawned; `Damaged` if the tables cannot be loaded.
@@ -137,8 +137,8 @@ impl Opening {
             }
         }
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
-        let task =
-            Handle::try_current().ok().filter(|_| workers.is_none()).map(|runtime| (runtime, driver.clone()));
+        let runtime = raft_replica.links.runtime().or_else(|| Handle::try_current().ok());
+        let task = runtime.filter(|_| workers.is_none()).map(|runtime| (runtime, driver.clone()));
         let engine = mnemon_platform::thread::spawn("group-main", move || {
             let (failure, committer) = driver.run_thread(&inbox);
             if let Some(cause) = &failure {

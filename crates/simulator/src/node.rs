@@ -92,6 +92,7 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         .data("/data")
         .clock(clocks)
         .resp((Ipv4Addr::LOCALHOST, RESP_PORT).into())
+        .resp_threads(if settings.has_workers { 2 } else { 1 })
         .http((Ipv4Addr::LOCALHOST, HTTP_PORT).into())
         .cluster(address)
         .secret("the secret of a simulated cluster")

@@ -62,6 +62,9 @@ pub struct Settings {
     /// The number of slots for replica groups after which the cluster returns to the first free one.
     #[serde(default)]
     pub group_slots: Option<u32>,
+    /// Whether each node has two I/O threads, and therefore workers with their own connections.
+    #[serde(default)]
+    pub has_workers: bool,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
     /// How long the clients hardly pause after something has happened. Most races need a call in flight.

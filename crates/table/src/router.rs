@@ -183,7 +183,7 @@ impl Router {
     pub fn first_peer(&self, group: u32) -> Option<Peer> {
         let transport = self.transport()?;
         let node = *transport.replicas(group).first().filter(|node| **node != transport.own_node())?;
-        Some(Peer::new(transport, node))
+        Some(Peer::new(transport, node, group))
     }
 
     /// The other members of the cluster by name, each with its peer if it is reachable.
@@ -191,7 +191,7 @@ impl Router {
         let Some((cluster, transport)) = self.cluster().zip(self.transport()) else { return Vec::new() };
         let reachable = transport.replicas(MAIN);
         let others = cluster.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
-        let peer = |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node));
+        let peer = |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node, MAIN));
         others.map(|(name, node)| (name, peer(node))).collect()
     }
 
@@ -383,7 +383,8 @@ impl Router {
                     continue;
                 }
                 let address = Address::new(call.destination().clone(), *group);
-                let Some(reply) = call.run_on(Peer::new(transport.clone(), node), address).await else {
+                let Some(reply) = call.run_on(Peer::new(transport.clone(), node, *group), address).await
+                else {
                     continue;
                 };
                 reply

@@ -3,9 +3,10 @@
 //! Concurrency control is optimistic, so the first attempt holds no locks. Reads are recorded with their versions and writes are buffered.
 //! Both become one [`mnemon_store::Commit`], which is rejected if anything read has changed. The closure is then retried, so it must be safe to run
 //! more than once. A transaction that conflicts repeatedly queues for a turn, and eventually makes other writers wait (`retry`, `retry_queues`).
-//! `consistent` explains how each attempt stays consistent. An attempt on a remote or partitioned table, or on several groups, runs on nodes that have the rows (`remote`).
+//! `consistent` explains how each attempt stays consistent. An attempt on a remote or partitioned table, or on several groups, buffers its writes on this node, or runs on nodes that have the rows (`remote`).
 
 mod attempt;
+mod buffer;
 mod consistent;
 mod contender;
 pub mod cross_group;

@@ -46,6 +46,9 @@ pub(crate) async fn follow(peers: Arc<Peers>, main: Arc<RaftReplica>, state: wat
             return announce(&state, State::Removed(cause));
         }
         peers.links().set_levels(level.0, highest.0);
+        if level >= FormatLevel::DATA_CONNECTIONS {
+            peers.links().allow_data_connections();
+        }
         let may_raise = level < highest && main.is_leader();
         if may_raise && let Err(cause) = raise(&peers, &main).await {
             tracing::debug!(%cause, "could not raise the format level; will retry");

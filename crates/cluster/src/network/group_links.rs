@@ -9,11 +9,13 @@ use std::time::Duration;
 use mnemon_links::{Class, NodeId};
 use mnemon_replica::{Member, Placed, RaftReplica};
 use parking_lot::{Mutex, RwLock};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::peers::Peers;
 use super::wire::{CONSENSUS, Reply, Request, decode, encode};
+use super::workers::class_of;
 
 /// The main group, which contains every node.
 pub(crate) const MAIN: u32 = 0;
@@ -149,11 +151,16 @@ impl mnemon_replica::Links for GroupLinks {
     }
 
     fn send(&self, to: u64, frame: Vec<u8>) {
-        self.send_on(Class::Consensus, to, frame);
+        self.send_on(class_of(self.group), to, frame);
     }
 
     fn send_urgent(&self, to: u64, frame: Vec<u8>) {
         self.send_on(Class::Urgent, to, frame);
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        let Class::Data(key) = class_of(self.group) else { return None };
+        self.peers.links().worker(key).cloned()
     }
 
     fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {

@@ -13,6 +13,7 @@ use mnemon_table::{Catalog, Placing};
 use super::Services;
 use crate::network::group_links::MAIN;
 use crate::network::wire::{Reply, Request, decode, encode};
+use crate::network::workers::class_of;
 use crate::placement::allocator::{ClusterTables, RUN_WITHIN};
 
 /// Maximum size of a forwarded request's reply, leaving space for the envelope.
@@ -50,7 +51,7 @@ impl Transport for ClusterTables {
         nodes
     }
 
-    fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+    fn send(&self, node: u128, group: u32, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
         self.controller.services.traffic.sent.fetch_add(1, Relaxed);
         let (links, request) =
             (self.controller.peers.links().clone(), encode(&Request::Forwarded(protocol, request)));
@@ -58,7 +59,8 @@ impl Transport for ClusterTables {
             if request.len() > MAX_BODY_BYTES {
                 return Err(StoreError::TooLarge { bytes: request.len(), limit: MAX_BODY_BYTES }.into());
             }
-            let call = std::pin::pin!(links.call(NodeId(node), request, RUN_WITHIN));
+            let class = class_of(group).unless_large(&request);
+            let call = std::pin::pin!(links.call_on(NodeId(node), class, request, RUN_WITHIN));
             let unknown = match Wait::Network.during(call).await.map(|reply| decode(&reply)) {
                 Ok(Some(Reply::Ran(reply))) => return Ok(Some(reply)),
                 Ok(None) => "the node that has the table sent a malformed reply".to_owned(),

@@ -7,3 +7,4 @@ mod failures;
 mod messages;
 mod nodes;
 mod trust;
+mod workers;

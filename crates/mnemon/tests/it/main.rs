@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod budget;
+mod buffered_writes;
 mod channels;
 mod cluster;
 mod comparisons;

@@ -4,6 +4,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+
 use crate::members::Member;
 
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
@@ -18,6 +20,11 @@ pub trait Links: Send + Sync + 'static {
     /// Must not block. The default suits a transport in which frames do not delay each other.
     fn send_urgent(&self, to: u64, frame: Vec<u8>) {
         self.send(to, frame);
+    }
+
+    /// The runtime that receives the group's frames, if it is not the one that starts the member.
+    fn runtime(&self) -> Option<Handle> {
+        None
     }
 
     /// Sends one part of a snapshot and blocks until the member has received it.

@@ -20,9 +20,15 @@ const POSITIONS: usize = 420;
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
-    /// operations, most of them with faults.
+    /// operations, most of them with faults. Two seeds in five have workers.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
+        let mut scenario = Self::draw(seed);
+        scenario.settings.has_workers = seed % 5 < 2;
+        scenario
+    }
+
+    fn draw(seed: u64) -> Self {
         let random = &mut Random::from_state(seed);
         if seed.is_multiple_of(3) {
             let sweep = Sweep::draw(seed, random.pick(Operation::KINDS), random.pick(Fault::KINDS));
@@ -207,6 +213,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         create_at_start: random.chance(30),
         start_on_old_version: false,
         group_slots: random.pick(&[None, Some(1), Some(1)]),
+        has_workers: false,
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,

@@ -3,10 +3,12 @@
 use std::rc::Rc;
 
 use mnemon_http::api::ClusterTable;
+use mnemon_table::Transaction;
+use mnemon_term::{Record, Term};
 
 use super::latency::slowest_write_during;
 use super::steps::{OBSERVER, retry, until_redundant, within};
-use crate::client::{Client, http};
+use crate::client::{Client, embedded, http};
 use crate::cluster::Cluster;
 
 const RESTARTED: usize = 1;
@@ -19,8 +21,8 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("it is a count")
 }
 
-/// The requests that a node forwards for a pipeline, and the commits that the observer applies for it.
-async fn cost(cluster: &Rc<Cluster>, node: usize, database: &str, commands: &[String]) -> [u64; 2] {
+/// The requests that a node forwards for some work, and the commits that the observer applies for it.
+async fn cost_of(cluster: &Cluster, node: usize, work: impl Future<Output = ()>) -> [u64; 2] {
     let counts = async || {
         [
             metric(cluster, node, "mnemon_forwarded_requests_total").await,
@@ -28,16 +30,49 @@ async fn cost(cluster: &Rc<Cluster>, node: usize, database: &str, commands: &[St
         ]
     };
     let before = counts().await;
-    for reply in Client::new(cluster, node, Some(database)).pipeline(commands).await {
-        reply.expect("the cluster is healthy");
-    }
+    work.await;
     let after = counts().await;
     [after[0] - before[0], after[1] - before[1]]
+}
+
+/// The cost of a pipeline.
+async fn cost(cluster: &Rc<Cluster>, node: usize, database: &str, commands: &[String]) -> [u64; 2] {
+    let pipeline = async {
+        for reply in Client::new(cluster, node, Some(database)).pipeline(commands).await {
+            reply.expect("the cluster is healthy");
+        }
+    };
+    cost_of(cluster, node, pipeline).await
+}
+
+/// The cost of a closure that reads the first `reads` of 16 records, and then writes all.
+async fn closure_cost(cluster: &Cluster, node: usize, table: &str, reads: i64) -> [u64; 2] {
+    let run = |reads| {
+        let running = embedded::call(&cluster.nodes[node].machine, table, move |catalog, table| async move {
+            let table = &table;
+            let body = move |transaction: Transaction| async move {
+                for key in 0..reads {
+                    transaction.read(table, &Term::Int(key)).await?;
+                }
+                for key in 0..16 {
+                    transaction.write(table, Record::new(&[Term::Int(key), Term::Int(1)])?.as_ref()).await?;
+                }
+                Ok(())
+            };
+            catalog.transaction(body).await
+        });
+        async { running.await.expect("the cluster is healthy") }
+    };
+    // The first run opens the table.
+    run(0).await;
+    cost_of(cluster, node, run(reads)).await
 }
 
 pub(crate) async fn check_messages(cluster: &Rc<Cluster>) {
     retry(cluster, "T.PLACE db1 COPIES n1,n2 STORAGE ram").await;
     retry(cluster, "T.PLACE db2 PARTITIONS 8 COPIES 3 STORAGE ram").await;
+    retry(cluster, "T.CREATE remote ATTRS id,v COPIES n1,n2 STORAGE ram").await;
+    retry(cluster, "T.CREATE spread ATTRS id,v PARTITIONS 8 COPIES 3 STORAGE ram").await;
     until_redundant(cluster).await;
     let each = |command: &str| Vec::from_iter((0..16).map(|key| command.replace('#', &key.to_string())));
     assert_eq!(cost(cluster, REMOTE, "1", &each("SET k# v")).await, [1, 1], "16 writes without a replica");
@@ -47,6 +82,13 @@ pub(crate) async fn check_messages(cluster: &Rc<Cluster>) {
     let all = |command: &str, arguments: &str| [format!("{command} {}", each(arguments).join(" "))];
     assert_eq!(cost(cluster, OBSERVER, "2", &all("MSET", "k# v")).await, [0, 1], "MSET in one group");
     assert_eq!(cost(cluster, OBSERVER, "2", &all("MGET", "k#")).await, [0, 0], "MGET in one group");
+    assert_eq!(
+        closure_cost(cluster, REMOTE, "remote", 2).await,
+        [3, 1],
+        "2 reads and 16 writes without a replica"
+    );
+    assert_eq!(closure_cost(cluster, REMOTE, "remote", 0).await, [2, 1], "16 writes in a closure");
+    assert_eq!(closure_cost(cluster, OBSERVER, "spread", 2).await, [0, 1], "a closure in one group");
 }
 
 /// Whether a node leads at least a quarter of the partitions of every table.

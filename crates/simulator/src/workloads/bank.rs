@@ -122,6 +122,10 @@ impl TableClient {
                     transaction
                         .update_counter(&tables[account % 2], &Term::from(bank.key(*account)), 1, *amount)
                         .await?;
+                    if searches && *amount > 0 {
+                        // The buffered write has to move to a session.
+                        transaction.first(&tables[0]).await?;
+                    }
                 }
                 if transfer.is_empty() {
                     let balances = balances(&transaction, tables, bank, searches).await?;

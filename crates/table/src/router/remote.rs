@@ -103,6 +103,11 @@ impl TableVersion {
         }
     }
 
+    /// The destination of the row under an encoded key.
+    pub(crate) fn destination_of_row(&self, key: &[u8]) -> Destination {
+        self.partitions().map_or_else(|| Destination::whole(self.name()), |of| of.destination(of.of_row(key)))
+    }
+
     /// Runs a request wherever the table's rows are.
     ///
     /// # Errors

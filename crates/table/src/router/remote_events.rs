@@ -92,6 +92,7 @@ impl LocalTable {
     /// Subscribes to this replica on behalf of a subscriber's task.
     pub(crate) async fn open_subscription(&self, is_detailed: bool) -> Result<Reply, TableError> {
         self.read_barrier().await?;
+        self.await_writers_briefly().await;
         let detail = if is_detailed { Detail::Detailed } else { Detail::Simple };
         let moved = || TableError::Transforming(self.name());
         let subscription = self.subscribe(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;

@@ -28,7 +28,7 @@ impl Transport for TwoReplicas {
         vec![0]
     }
 
-    fn send(&self, _: u128, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+    fn send(&self, _: u128, _: u32, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
         Box::pin(async { Err(StoreError::OutcomeUnknown("the connection was lost".to_owned()).into()) })
     }
 
@@ -199,7 +199,7 @@ async fn a_call_in_a_session_is_sent_only_to_its_holder() {
         let call = call.pin_to(Some(holder));
         for (node, expected) in [1, 2].into_iter().zip(expected) {
             let reply =
-                call.run_on(Peer::new(Arc::new(TwoReplicas), node), Address::new(to.clone(), 1)).await;
+                call.run_on(Peer::new(Arc::new(TwoReplicas), node, 1), Address::new(to.clone(), 1)).await;
             assert_eq!(reply.as_ref().map(TableCall::outcome), expected, "{holder:?} on node {node}");
         }
     }

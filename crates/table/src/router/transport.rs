@@ -37,9 +37,9 @@ pub trait Transport: Send + Sync {
     /// The reachable nodes that are not assigned a replica of the group.
     fn other_nodes(&self, group: u32) -> Vec<u128>;
 
-    /// Sends a request at most once. The result is `None` if the node did not run it, and otherwise its reply,
+    /// Sends a request that concerns a group, at most once. The result is `None` if the node did not run it, and otherwise its reply,
     /// `OutcomeUnknown` or `TooLarge`.
-    fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>>;
+    fn send(&self, node: u128, group: u32, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>>;
 
     /// How long a request waits for a quorum.
     fn quorum_wait(&self) -> Duration;
@@ -56,11 +56,12 @@ pub trait Transport: Send + Sync {
 pub struct Peer {
     transport: Arc<dyn Transport>,
     node: u128,
+    group: u32,
 }
 
 impl Peer {
-    pub(super) fn new(transport: Arc<dyn Transport>, node: u128) -> Self {
-        Self { transport, node }
+    pub(super) fn new(transport: Arc<dyn Transport>, node: u128, group: u32) -> Self {
+        Self { transport, node, group }
     }
 
     /// The node's ID.
@@ -72,7 +73,7 @@ impl Peer {
     /// Same as [`Transport::send`].
     #[must_use]
     pub fn send(&self, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
-        self.transport.send(self.node, protocol, request)
+        self.transport.send(self.node, self.group, protocol, request)
     }
 }
 

@@ -303,11 +303,7 @@ impl Attempt {
     fn ops(&self) -> Vec<TableOp<'_>> {
         let mut ops = Vec::with_capacity(self.overlay.entries().len());
         for (entry, row) in self.overlay.writes() {
-            let op = match row {
-                None => delete_op(entry.key()),
-                Some(row) => put_op(entry.key(), row.body(), row.expires_at()),
-            };
-            ops.push(TableOp { table: entry.table, op });
+            ops.push(TableOp { table: entry.table, op: op_for(entry.key(), row) });
         }
         if !self.bag_ops.is_empty() {
             self.substitute_bag_ops(&mut ops);
@@ -322,6 +318,12 @@ impl Attempt {
         ops.extend_from_slice(&self.bag_ops);
         ops.sort_by_cached_key(|TableOp { table, op }| self.overlay.position(*table, op.key()?));
     }
+}
+
+/// The operation that gives a key this row, or deletes it.
+#[inline]
+pub(super) fn op_for<'a>(key: &'a [u8], row: Option<&'a Row>) -> Op<'a> {
+    row.map_or_else(|| delete_op(key), |row| put_op(key, row.body(), row.expires_at()))
 }
 
 fn put_op<'a>(key: &'a [u8], body: &'a [u8], expires_at: Option<u64>) -> Op<'a> {

@@ -83,8 +83,7 @@ impl Transaction {
         }
         let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
-        let expires_at = ttl_ms.map(|ttl_ms| current.now_ms().saturating_add(ttl_ms));
-        attempt.write(&current, &key, record, expires_at.or_else(|| current.default_expires_at()))
+        attempt.write(&current, &key, record, current.expires_at(ttl_ms))
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.
@@ -181,8 +180,7 @@ impl Transaction {
         let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let bytes = current.key(key);
         let row = attempt.row(&current, &bytes)?;
-        let (sum, record) = current.counted(row.as_ref(), key, attribute, by)?;
-        let expires_at = row.as_ref().map_or_else(|| current.default_expires_at(), Row::expires_at);
+        let (sum, record, expires_at) = current.counted(row.as_ref(), key, attribute, by)?;
         attempt.write(&current, &bytes, record.as_ref(), expires_at)?;
         Ok(sum)
     }
@@ -338,14 +336,20 @@ impl Transaction {
 }
 
 impl TableVersion {
-    /// Applies a counter update to a row, and returns the new value and record.
-    fn counted(
+    /// The expiry time of a record written now. `ttl_ms` overrides the table's time to live.
+    #[inline]
+    pub(super) fn expires_at(&self, ttl_ms: Option<u64>) -> Option<u64> {
+        ttl_ms.map(|ttl_ms| self.now_ms().saturating_add(ttl_ms)).or_else(|| self.default_expires_at())
+    }
+
+    /// Applies a counter update to a row, and returns the new value, the new record and its expiry time.
+    pub(super) fn counted(
         &self,
         row: Option<&Row>,
         key: &Term,
         attribute: u16,
         by: i64,
-    ) -> Result<(i64, Record), TableError> {
+    ) -> Result<(i64, Record, Option<u64>), TableError> {
         let refused = |cause| TableError::Refused { table: self.name(), cause };
         if self.kind() == Kind::Bag {
             return Err(TableError::Unsupported { table: self.name(), cause: "bags cannot hold counters" });
@@ -366,6 +370,7 @@ impl TableVersion {
         if schema.counter_range(attribute).is_some_and(|range| !range.contains(&sum)) {
             return Err(refused(mnemon_store::OpError::OutOfRange { sum }));
         }
-        Ok((sum, record.as_ref().with(place, &Term::Int(sum))?))
+        let expires_at = row.map_or_else(|| self.default_expires_at(), Row::expires_at);
+        Ok((sum, record.as_ref().with(place, &Term::Int(sum))?, expires_at))
     }
 }

@@ -1,6 +1,6 @@
-//! Transactions on remote or partitioned tables, and on several groups. The attempt has a session in each group
-//! (`sites.rs`), on a node that has the rows (`serve.rs`), and each read or write is one request to that node. A
-//! transaction therefore behaves as it does on a local replica.
+//! Transactions on remote or partitioned tables, and on several groups. An attempt that uses rows only by key buffers
+//! its writes on this node (`buffer.rs`). Any other has a session in each group (`sites.rs`), on a node that has the rows
+//! (`serve.rs`), and each read or write is one request to that node. It therefore behaves as it does on a local replica.
 //!
 //! Invariants: if a session is lost, or a step has an unknown outcome, the attempt conflicts and the closure runs
 //! again. Whether two tables can share a transaction never depends on where their partitions happen to be.
@@ -206,7 +206,7 @@ impl Transaction {
 }
 
 impl TableVersion {
-    fn key_of_action(&self, action: &Action) -> Option<Vec<u8>> {
+    pub(super) fn key_of_action(&self, action: &Action) -> Option<Vec<u8>> {
         match action {
             Action::Read(Read::Lookup(key)) => Some(self.key_bytes(key)),
             Action::Write(write) => Some(self.key_of(write)),
@@ -221,7 +221,6 @@ impl TableVersion {
         key: Option<&[u8]>,
     ) -> Result<(Vec<(Destination, Action)>, Merge), TableError> {
         let to = match (self.partitions(), &action) {
-            (None, _) => Destination::whole(self.name()),
             (Some(of), Action::Read(search)) if key.is_none() => match self.partition_of_read(of, search) {
                 Err(TableError::Unsupported { .. }) if !self.schema().is_eventual() => {
                     let (parts, merge) = self.split(of, &Arc::new(Request::Read(search.clone())))?;
@@ -233,7 +232,7 @@ impl TableVersion {
                 }
                 partition => of.destination(partition?),
             },
-            (Some(of), _) => of.destination(of.of_row(key.unwrap_or_default())),
+            _ => self.destination_of_row(key.unwrap_or_default()),
         };
         Ok((vec![(to, action)], Merge::First))
     }

@@ -1,4 +1,4 @@
-//! The sessions of an attempt, one for each replication group.
+//! The sessions of an attempt, one for each replication group. They are opened once a step does not fit in the buffer.
 //!
 //! Invariant: there is one instant at which all reads so far were current. A step that opens a session or meets a
 //! newer row moves that instant forward, so the other sessions are validated before its result is returned. A
@@ -12,6 +12,7 @@ use futures_util::future::{join_all, try_join_all};
 use mnemon_control::FormatLevel;
 use mnemon_store::{Commit, TableId};
 
+use super::buffer::{Buffer, Step};
 use super::cross_group::{Coordinator, RowLock};
 use super::run::TRANSFORMATION_PAUSE;
 use super::serve::{Action, IDLE_LIMIT, Mark, StepSession, TransactionStep};
@@ -35,6 +36,10 @@ pub(super) struct Sites {
     handles: BTreeMap<String, TableId>,
     /// Whether a step is running. It stays set if the closure drops the step's future.
     is_in_flight: bool,
+    /// Runs the steps until one needs a session.
+    buffer: Option<Box<Buffer>>,
+    /// Whether buffered steps have been taken, but not all repeated in sessions.
+    has_lost_steps: bool,
 }
 
 /// The values that the steps of all sessions need.
@@ -66,12 +71,14 @@ impl Sites {
         let (deadline_ms, marks) = (deadline_ms.min(u64::MAX >> 2), vec![Mark::Begin; depth]);
         let settings = Settings { read_only, deadline_ms, has_several_sites: false, marks };
         let (sites, homes, handles) = Default::default();
-        Self { catalog, settings, sites, homes, handles, is_in_flight: false }
+        let buffer = (!read_only && catalog.router.has_level(FormatLevel::POINT_READS)).then(Box::default);
+        Self { catalog, settings, sites, homes, handles, is_in_flight: false, buffer, has_lost_steps: false }
     }
 
     /// Adds the first session, which is on this node and has already used `tables`.
     pub(super) fn adopt(&mut self, tables: &[Arc<Table>], session: u64) {
         debug_assert!(self.sites.is_empty(), "only the first session is adopted");
+        self.buffer = None;
         let first = tables[0].first_version();
         let holder = Holder { to: Destination::whole(first.name()), node: Node::Own };
         let (session, sent_marks) =
@@ -123,13 +130,57 @@ impl Sites {
         if std::mem::replace(&mut self.is_in_flight, true) || has_moved {
             return Err(TableError::Conflict);
         }
-        let mut replies = self.run_and_validate(table, parts).await;
+        let mut replies = self.run_buffered_or_in_sessions(table, parts).await;
         if matches!(replies, Err(TableError::Transforming(_))) {
             tokio::time::sleep(TRANSFORMATION_PAUSE).await;
             replies = Err(TableError::Conflict);
         }
-        self.is_in_flight = matches!(replies, Err(TableError::Conflict));
+        self.is_in_flight = self.has_lost_steps || matches!(replies, Err(TableError::Conflict));
         replies
+    }
+
+    async fn run_buffered_or_in_sessions(
+        &mut self,
+        table: &TableVersion,
+        mut parts: Prepared<Vec<(Destination, Action)>>,
+    ) -> Result<Replies, TableError> {
+        let (marks, epoch) = (&self.settings.marks, parts.schema_epoch);
+        if let (Some(buffer), [(to, action)]) = (&mut self.buffer, &parts.value[..]) {
+            match buffer.run(&self.catalog, table, to, Prepared::new(epoch, action), marks).await {
+                Err(TableError::Transforming(_)) => {}
+                reply => {
+                    let (reply, (to, action)) = (reply?, parts.value.remove(0));
+                    let (action, marks) = (Prepared::new(epoch, action), marks.len());
+                    buffer.steps.push(Step { table: table.owner(), to: to.clone(), action, marks });
+                    return Ok(vec![(to, Ok(reply))]);
+                }
+            }
+        }
+        if let Some(buffer) = self.buffer.take() {
+            Box::pin(self.repeat_in_sessions(*buffer)).await?;
+        }
+        Box::pin(self.run_and_validate(table, parts)).await
+    }
+
+    /// Repeats the buffered steps, and checks that the sessions have seen the same rows.
+    async fn repeat_in_sessions(&mut self, buffer: Buffer) -> Result<(), TableError> {
+        self.has_lost_steps = true;
+        let all_marks = std::mem::take(&mut self.settings.marks);
+        let mut refusal = None;
+        for Step { table, to, action, marks } in buffer.steps {
+            self.settings.marks.extend_from_slice(&all_marks[self.settings.marks.len()..marks]);
+            let parts = Prepared::new(action.schema_epoch, vec![(to, action.value)]);
+            let replies = self.run_and_validate(table.first_version(), parts).await?;
+            refusal = replies.into_iter().find_map(|(_, reply)| reply.err());
+            if refusal.is_some() {
+                break;
+            }
+        }
+        self.settings.marks = all_marks;
+        // A refusal may be due to a row that has changed.
+        buffer.reads.validate(&self.catalog).await?;
+        self.has_lost_steps = refusal.is_some();
+        refusal.map_or(Ok(()), Err)
     }
 
     async fn run_and_validate(
@@ -238,7 +289,7 @@ impl Sites {
         if locked.unlock().await && !has_moved { Ok(()) } else { Err(TableError::Conflict) }
     }
 
-    /// Commits the writes of all sessions. `locks` is the coordinator that has locked the attempt's rows.
+    /// Commits the writes of the buffer or of all sessions. `locks` is the coordinator that has locked the attempt's rows.
     pub(super) async fn commit(
         mut self,
         marks: Vec<Mark>,
@@ -248,9 +299,15 @@ impl Sites {
             return Err(TableError::Conflict);
         }
         self.settings.marks.extend(marks);
+        if let Some(mut buffer) = self.buffer.take() {
+            match buffer.commit(&self.catalog, &self.settings.marks).await {
+                Err(TableError::Transforming(_)) => Box::pin(self.repeat_in_sessions(*buffer)).await?,
+                commit => return self.coordinate(commit?, locks).await,
+            }
+        }
         self.sites.retain(|site| site.session.is_some());
         let (is_direct, mut asked) = (self.sites.len() == 1 && locks.is_none(), Vec::new());
-        for Site { session, sent_marks, .. } in self.sites {
+        for Site { session, sent_marks, .. } in std::mem::take(&mut self.sites) {
             let action = if is_direct { Action::Commit {} } else { Action::Export };
             asked.extend(session.map(|session| {
                 let step = step(StepSession::Open(session.id), &self.settings.marks[sent_marks..], action);
@@ -272,6 +329,10 @@ impl Sites {
             commit.checks.extend(part.checks);
             commit.ops.extend(part.ops);
         }
+        self.coordinate(commit, locks).await
+    }
+
+    async fn coordinate(self, mut commit: Commit<'_>, locks: Option<Coordinator>) -> Result<(), TableError> {
         let mut tables = Vec::new();
         for name in
             self.handles.keys().filter(|name| self.catalog.directory().partitioned_table(name).is_some())

@@ -324,7 +324,7 @@ impl Reply {
     }
 
     /// Adds to the versions of the records. Version 0 stays, because it marks a transaction's own write.
-    pub(super) fn offset_versions(&mut self, offset: u64) {
+    pub(crate) fn offset_versions(&mut self, offset: u64) {
         match self {
             Self::Session { reply, .. } | Self::Advanced(reply) => reply.offset_versions(offset),
             Self::Records(records) if offset > 0 => {

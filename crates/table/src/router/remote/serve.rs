@@ -93,7 +93,11 @@ impl LocalTable {
         match request {
             Request::Schema => Ok(Reply::Flag(true)),
             Request::Size => self.row_barrier(None).await.map(|()| Reply::of_count(self.size() as u64)),
-            Request::Info => self.read_barrier().await.map(|()| Reply::Info(self.info())),
+            Request::Info => {
+                self.read_barrier().await?;
+                self.await_writers_briefly().await;
+                Ok(Reply::Info(self.info()))
+            }
             Request::Read(read @ (Read::Lookup(_) | Read::Step(..))) => {
                 self.row_barrier(read.key()).await?;
                 read.run(&mut CurrentView(self.store()), self)

@@ -8,8 +8,10 @@ use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::{Claim, Step, TransactionId};
 use mnemon_store::{Group, StoreError};
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 
 use super::contention::RowLock;
+use super::point_reads::{DatedRow, Target};
 use super::rows::{FoundRows, WantedRows};
 use super::validation::ReadSet;
 use crate::boxed::Boxed;
@@ -28,6 +30,9 @@ pub(super) enum Request {
     Validate(ReadSet),
     /// Withdraws a request, and returns `true` if it has a receipt.
     Receipt(RequestId),
+    ReadRow(Destination, ByteBuf),
+    /// Needs no read barrier, because the commit checks the reply.
+    Locate(Vec<Destination>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,6 +41,8 @@ pub(super) enum Reply {
     Rows(Vec<FoundRows>),
     /// The request was not applied, unless it was sent longer ago than this.
     NoReceiptWithin(Duration),
+    Row(DatedRow),
+    Targets(Vec<Target>),
 }
 
 /// The error comes with the name of its table.
@@ -46,6 +53,8 @@ impl Request {
         match self {
             Self::Lock(_, rows) => rows.iter().map(|row| &row.to).collect(),
             Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
+            Self::ReadRow(to, _) => vec![to],
+            Self::Locate(all) => all.iter().collect(),
             Self::Step(_) | Self::Validate(_) | Self::Receipt(_) => Vec::new(),
         }
     }
@@ -147,6 +156,13 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
         }
         Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
         Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
+        Request::ReadRow(_, key) => {
+            group.read().await?;
+            DatedRow::read(group, &tables[0], key).await.map(Reply::Row)
+        }
+        Request::Locate(_) => {
+            tables.iter().map(|table| Target::of(table)).collect::<Result<_, _>>().map(Reply::Targets)
+        }
         Request::Receipt(id) => {
             group.transact(Step::Inquire(id.message)).await?;
             Ok(group.store().receipts.find(*id).map_or_else(Reply::NoReceiptWithin, |_| Reply::Flag(true)))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{TryFutureExt as _, join_all, try_join_all};
+use futures_util::future::{TryFutureExt as _, join, join_all, try_join_all};
 use mnemon_platform::waits::Wait;
 use mnemon_store::two_phase::{Groups, Step, TransactionId};
 use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
@@ -27,8 +27,9 @@ use crate::error::TableError;
 use crate::router::row_transfer::random_number;
 
 const RENEW_EVERY: Duration = Duration::from_millis(300);
-/// How long the reply waits for the prepared groups to apply their parts, which lets the caller's dirty reads see them.
-const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
+/// How long the reply waits for this node's replicas to apply their prepared parts, which lets the caller's dirty reads
+/// see them. A read on another node waits by itself.
+pub(super) const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
 /// How long the coordinator tries to find out whether an unconfirmed decision was made.
 const INQUIRE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a cut waits for running commits, and then delays new ones.
@@ -206,10 +207,16 @@ impl Coordinator {
             return drop(reply.send(result));
         }
         let is_committed = result.is_ok();
-        let mut resolving = std::pin::pin!(catalog.broadcast(prepared, Step::Resolve { id, is_committed }));
-        let resolved = timeout(RESOLVE_WITHIN, &mut resolving).await;
-        drop(reply.send(result));
-        let is_resolved = if let Ok(is_resolved) = resolved { is_resolved } else { resolving.await };
+        let resolve = |groups: Groups| catalog.broadcast(groups, Step::Resolve { id, is_committed });
+        let (here, elsewhere) =
+            prepared.into_iter().partition(|group| usable_replica(&catalog, *group).is_some());
+        let replying = async {
+            let mut resolving = std::pin::pin!(resolve(here));
+            let resolved = timeout(RESOLVE_WITHIN, &mut resolving).await;
+            drop(reply.send(result));
+            if let Ok(is_resolved) = resolved { is_resolved } else { resolving.await }
+        };
+        let is_resolved = join(resolve(elsewhere), replying).await == (true, true);
         drop(running);
         if is_resolved && is_committed {
             drop(catalog.step(decider, Step::Forget(id)).await);

@@ -10,7 +10,7 @@ use mnemon_term::Term;
 use tokio::time::timeout;
 
 use super::contention::RowLock;
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, RESOLVE_WITHIN};
 use super::recovery::LOCK_WAIT;
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -84,6 +84,12 @@ impl TableVersion {
 }
 
 impl LocalTable {
+    /// Gives the transactions whose callers may have had their replies a moment to be applied. Call this after a read
+    /// barrier, for a request that should not fail while a transaction is stuck.
+    pub(crate) async fn await_writers_briefly(&self) {
+        drop(timeout(RESOLVE_WITHIN, self.await_writers(None)).await);
+    }
+
     /// Opens a snapshot in which no transaction on this table is half applied. Call this after a read barrier.
     pub(crate) async fn settled_snapshot(&self, ttl_ms: u64) -> Result<Snapshot, TableError> {
         self.check_exists()?;

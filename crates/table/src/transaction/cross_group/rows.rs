@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use super::readers::await_writers;
+use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::schema::AccessMode;
 use crate::table::Table;
@@ -47,6 +48,19 @@ pub(super) struct Piece {
 }
 
 impl Piece {
+    pub(super) fn of(table: &LocalTable) -> Self {
+        // The schema is read last, so it is at least as new as the digest that the commit checks.
+        let copy = table.copy();
+        let (digest, swapped, schema) = (copy.definition_digest(), copy.swapped(), table.schema());
+        Self {
+            table: copy.id(),
+            digest,
+            swapped,
+            schema_version: schema.version(),
+            is_read_only: schema.access() == AccessMode::ReadOnly,
+        }
+    }
+
     pub(super) fn checks<'c>(&self) -> [Check<'c>; 2] {
         let Self { table, digest, swapped, .. } = *self;
         [Check::Definition { table, digest }, Check::Swapped { table, clock: swapped }]
@@ -87,15 +101,7 @@ impl FoundRows {
             let table = table.first_version().here().ok_or(StoreError::Closed)?;
             let rows = Vec::from_iter(keys.iter().map(|(key, _)| (table.id(), Some(key.as_slice()))));
             await_writers(store, &rows).await?;
-            let (copy, clock) = (table.copy(), store.clock());
-            let (digest, swapped) = (copy.definition_digest(), copy.swapped());
-            let piece = Piece {
-                table: copy.id(),
-                schema_version: table.schema().version(),
-                is_read_only: table.schema().access() == AccessMode::ReadOnly,
-                digest,
-                swapped,
-            };
+            let (copy, clock, piece) = (table.copy(), store.clock(), Piece::of(table));
             let mut rows = Vec::with_capacity(keys.len());
             for (key, extent) in keys {
                 rows.push(Found::new(store.read(copy, key)?, *extent, &mut bytes));
