@@ -76,6 +76,8 @@ pub struct Directory {
     dropped: OrdSet<(u32, String)>,
     /// The names that are reserved for replicated tables.
     reserved: OrdSet<String>,
+    /// The latest reservations in the main group that have not opened. They may have been released.
+    unopened: OrdSet<TableId>,
     /// The tables whose replacement is reserved in the main group.
     being_replaced: OrdSet<String>,
 }
@@ -123,6 +125,7 @@ impl Directory {
             opened: OrdMap::new(),
             dropped: OrdSet::new(),
             reserved: OrdSet::new(),
+            unopened: OrdSet::new(),
             being_replaced: OrdSet::new(),
         }
     }

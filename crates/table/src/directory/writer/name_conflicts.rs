@@ -10,6 +10,9 @@ use crate::router::Extent;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
+/// How many reservations are remembered. Only those whose rows are about to open matter.
+const UNOPENED_MAX: usize = 256;
+
 impl DirectoryWriter<'_> {
     /// Frees a name that another node has reserved, or reports the local data that occupies it. Called on the
     /// group's apply thread.
@@ -26,6 +29,10 @@ impl DirectoryWriter<'_> {
             return;
         }
         self.set_reserved(name, true);
+        self.unopened.insert(table);
+        if self.unopened.len() > UNOPENED_MAX {
+            self.unopened.remove_min();
+        }
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {

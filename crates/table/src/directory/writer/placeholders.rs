@@ -62,6 +62,7 @@ impl DirectoryWriter<'_> {
         let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
         let name = schema.name();
+        self.unopened.remove(&new);
         if group == MAIN {
             (self.placeholder_named(name) == Some(old)).then(|| self.set_placeholder(name, None, None))?;
             return Some((schema, None));
@@ -184,6 +185,11 @@ impl DirectoryWriter<'_> {
             self.router.cluster().and_then(|of| of.groups_here().into_iter().find(|group| id.is_in(*group)));
         let group = here.or(id.slot()).unwrap_or(MAIN);
         self.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
+        // The creation was given up while the rows were opening, too early for `abandon_rows` to find them.
+        let is_gone = |id: TableId| self.groups.first().is_some_and(|main| main.store().copy(id).is_err());
+        if placeholder.is_some_and(|id| self.unopened.contains(&id) && is_gone(id)) {
+            self.dropped.insert((group, name.to_owned()));
+        }
         self.referenced_table(group, name).is_some()
     }
 
