@@ -23,6 +23,7 @@ use crate::membership::{State, announce, format_level};
 use crate::network::peers::Absence;
 use crate::placement::allocator::ClusterTables;
 use crate::placement::balancing::Balancer;
+use crate::placement::leaders::LeaderBalancer;
 use crate::replicas::groups::GroupController;
 use crate::supervision::{Tasks, Workers};
 
@@ -61,7 +62,7 @@ impl Tasks {
             balancer.controller.catalog.keep_partition_lease(balancer.partition_lease()).await;
         });
         tasks.add_for_member("balancing", status, |controller, main| Balancer { controller }.balance(main));
-        tasks.add_for_member("leaders", status, GroupController::balance_leaders);
+        tasks.add_for_member("leaders", status, |controller, main| LeaderBalancer(controller).balance(main));
         tasks.add_for_member("reconciler", status, reconcile_jobs);
         let cluster = status.clone();
         tasks.add_for_member("jobs", status, move |_, main| run_jobs(cluster.clone(), main));

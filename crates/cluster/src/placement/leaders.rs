@@ -62,9 +62,12 @@ fn spread(groups: &BTreeMap<u32, Candidates>) -> BTreeMap<u32, u128> {
     leaders
 }
 
-impl GroupController {
+/// Asks for the leadership of the groups that prefer this node.
+pub(crate) struct LeaderBalancer(pub(crate) GroupController);
+
+impl LeaderBalancer {
     /// Runs until the node stops.
-    pub(crate) async fn balance_leaders(self, main: Arc<RaftReplica>) {
+    pub(crate) async fn balance(self, main: Arc<RaftReplica>) {
         let mut fit_since = BTreeMap::<u32, Instant>::new();
         loop {
             sleep(CHECK_EVERY).await;
@@ -74,11 +77,11 @@ impl GroupController {
             let placed = main.groups().borrow().clone();
             let leaders = spread(&self.groups_with_partitions(&placed));
             let own =
-                leaders.iter().filter(|(_, node)| **node == self.peers.own().0).map(|(group, _)| *group);
+                leaders.iter().filter(|(_, node)| **node == self.0.peers.own().0).map(|(group, _)| *group);
             let wanted = own.filter(|group| self.could_take_over(*group, &placed[group]));
             let since = |group| (group, fit_since.get(&group).copied().unwrap_or_else(Instant::now));
             fit_since = wanted.map(since).collect();
-            *self.services.leaders.0.write() = leaders;
+            *self.0.services.leaders.0.write() = leaders;
             if let Some((group, since)) =
                 fit_since.iter_mut().find(|(_, since)| since.elapsed() >= STABLE_FOR)
             {
@@ -90,7 +93,7 @@ impl GroupController {
     }
 
     fn groups_with_partitions(&self, placed: &BTreeMap<u32, Placed>) -> BTreeMap<u32, Candidates> {
-        let (directory, mut groups) = (self.catalog.directory(), BTreeMap::new());
+        let (directory, mut groups) = (self.0.catalog.directory(), BTreeMap::new());
         for (_, of) in directory.everything_partitioned() {
             for group in of.names().iter().filter_map(|name| directory.group_of(name)) {
                 if let Some(placed) = placed.get(&group) {
@@ -103,22 +106,22 @@ impl GroupController {
 
     /// Whether this node is a healthy follower of a healthy group.
     fn could_take_over(&self, group: u32, placed: &Placed) -> bool {
-        let Some(GroupCopy { member, .. }) = self.copies.get(group) else { return false };
+        let Some(GroupCopy { member, .. }) = self.0.copies.get(group) else { return false };
         let is_up =
-            |node: &u128| self.peers.can_reach(NodeId(*node)) && !self.peers.is_avoided(NodeId(*node));
+            |node: &u128| self.0.peers.can_reach(NodeId(*node)) && !self.0.peers.is_avoided(NodeId(*node));
         member.leader() != Some(member.membership().member)
-            && self.is_settled(group, Some(&member), placed)
+            && self.0.is_settled(group, Some(&member), placed)
             && placed.nodes.iter().all(is_up)
             && member.allocation_failure().is_none()
-            && !self.leavers.not_leading.has(self.peers.own())
+            && !self.0.leavers.not_leading.has(self.0.peers.own())
     }
 
     async fn ask_for_leadership(&self, group: u32) {
         let leader =
-            self.copies.get(group).and_then(|copy| copy.links.numbers().node_of(copy.member.leader()?));
+            self.0.copies.get(group).and_then(|copy| copy.links.numbers().node_of(copy.member.leader()?));
         if let Some(leader) = leader {
             let request = encode(&Request::HandOver { group });
-            drop(self.peers.links().call(leader, request, 2 * HAND_OVER_WITHIN).await);
+            drop(self.0.peers.links().call(leader, request, 2 * HAND_OVER_WITHIN).await);
         }
     }
 }

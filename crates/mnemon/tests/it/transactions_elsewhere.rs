@@ -164,6 +164,8 @@ async fn a_transaction_whose_replica_stops_midway_runs_again_and_applies_once() 
     let committed = nodes[0].transaction(async |tx| {
         runs.set(runs.get() + 1);
         tx.update_counter(&accounts, &1, "val", 1).await?;
+        // A search needs a session.
+        tx.first::<u32>(&accounts).await?;
         if let Some(replica) = running.take() {
             stop(vec![replica]).await;
             restarted.set(Some(start_member(Node::builder(), NAME, 3, nodes.first()).await));
