@@ -21,7 +21,7 @@ mod wire;
 use std::sync::Arc;
 
 use mnemon_table::router::{Address, Destination};
-use mnemon_table::{Catalog, Partitioned, TableError};
+use mnemon_table::{Catalog, Partitioned};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -34,13 +34,13 @@ use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
 use call::CommandCall;
-use outbox::{BATCHED_BYTES_MAX, FirstAttempt};
+use outbox::{BATCHED_BYTES_MAX, CallKind, FirstAttempt};
 
 pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
-pub(crate) use pipeline::Stretch;
+pub(crate) use pipeline::{Placed, Stretch, is_simple};
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
 /// The client on whose behalf commands are routed.
@@ -82,12 +82,6 @@ impl Routed {
         self.run_after(None)
     }
 
-    /// The error for a command that its partition's former replica has rejected, and that cannot be repeated.
-    pub(crate) fn refuse_as_moved(&self) -> Answer {
-        let table = tables_to_reach(self.command, self.args.as_args(), self.caller.database).pop();
-        Answer::refused(&TableError::Transforming(table.unwrap_or_default()))
-    }
-
     /// Starts the command, whose keys are all in one remote partition of `of`.
     pub(crate) fn forward(self, of: &Partitioned, index: usize) -> PendingReply {
         let (host, args, to) = (&self.caller.host, self.args.as_args(), of.destination(index));
@@ -102,7 +96,8 @@ impl Routed {
         let renamed = (self.command.family == Family::Table)
             .then(|| with_partition_name(args, address.to.name(), args.skip(2)));
         let args = renamed.as_ref().map_or(args, ArgsBuf::as_args);
-        let attempt = host.outbox.send(&self.caller, &address, self.command, args);
+        let kind = CallKind::new(only_reads, lost_replies::can_track(self.command));
+        let attempt = host.outbox.send(&self.caller, &address, kind, &[args]);
         Box::pin(async move {
             let mut attempt = attempt.await;
             if let Some(first) = &mut attempt

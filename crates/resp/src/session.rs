@@ -59,14 +59,14 @@ use aside::{LARGE_WRITE_BYTES, RequestSender};
 pub(crate) use authorization::tables_of;
 use cached_clock::CachedClock;
 use exec::Queue;
-pub(crate) use exec::rebuild_reply;
+pub(crate) use exec::{BATCH, Batch, rebuild_reply};
 use following::TableSubscription;
 pub(crate) use following::{NewSubscription, table_of_channel};
 pub use freshness::CatchUpFuture;
 use freshness::Freshness;
 pub(crate) use guard::{origin, too_many_conflicts};
 use listening::Listening;
-use lookups::Lookups;
+pub(crate) use lookups::Lookups;
 use partition_pipeline::InFlight;
 pub(crate) use receipts::TrackedCall;
 use rejected_commands::check_subcommand;
@@ -140,7 +140,7 @@ pub struct Session {
     administers: bool,
     number: usize,
     database: Arc<Table>,
-    in_flight: InFlight,
+    pub(crate) in_flight: InFlight,
     /// Whether the commands come from a router. They then run on this node, and may address table partitions.
     serves_node: bool,
     /// The user whose permissions apply to scripts, if it is not `user`. A router has checked all other commands.

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::coalescing::Coalescing;
 use crate::limit::{Limit, LimitCounters};
+use crate::session::Lookups;
 use crate::syncing::Syncing;
 use crate::wakeup_queue::WakeupQueue;
 pub(crate) use commands::CommandCounters;
@@ -52,6 +53,9 @@ pub struct Stats {
     threads: Box<[ThreadStats]>,
     pub(crate) limits: LimitCounters,
     pub(crate) errors: ErrorCounts,
+    /// The lookups of routed calls, which may run on any thread.
+    routed_hits: AtomicU64,
+    routed_misses: AtomicU64,
     /// The time of the last sample, the totals at that time, and the computed rates.
     sampled: Mutex<(u64, Rates, Rates)>,
 }
@@ -105,6 +109,8 @@ impl Stats {
             threads: (0..threads.max(1)).map(|_| ThreadStats::default()).collect(),
             limits: LimitCounters::default(),
             errors: ErrorCounts::default(),
+            routed_hits: AtomicU64::default(),
+            routed_misses: AtomicU64::default(),
             sampled: Mutex::default(),
         }
     }
@@ -118,6 +124,14 @@ impl Stats {
         &self.threads
     }
 
+    /// Takes the lookups of a routed call, which count on the node that has the rows.
+    pub(crate) fn count_routed(&self, lookups: &mut Lookups) {
+        if let Some(Lookups { hits, misses }) = lookups.take() {
+            self.routed_hits.fetch_add(hits, Relaxed);
+            self.routed_misses.fetch_add(misses, Relaxed);
+        }
+    }
+
     /// The totals. O(threads); not an atomic snapshot.
     #[must_use]
     pub fn totals(&self) -> Totals {
@@ -129,6 +143,8 @@ impl Stats {
             rejected: self.limits.hits(Limit::Clients),
             bad_requests: self.limits.hits(Limit::Request),
             out_of_memory: self.limits.hits(Limit::Memory),
+            hits: self.routed_hits.load(Relaxed),
+            misses: self.routed_misses.load(Relaxed),
             ..Totals::default()
         };
         for thread in &self.threads {
@@ -164,6 +180,8 @@ impl Stats {
     pub(crate) fn reset(&self) {
         self.limits.reset();
         self.errors.reset();
+        self.routed_hits.store(0, Relaxed);
+        self.routed_misses.store(0, Relaxed);
         for thread in &self.threads {
             let plain = [&thread.commands, &thread.accepted, &thread.bytes_in, &thread.bytes_out];
             plain.iter().chain(&[&thread.hits, &thread.misses]).for_each(|counter| counter.store(0, Relaxed));

@@ -25,10 +25,6 @@ fn count(client: &mut Connection, counts: &mut BTreeMap<(bool, u64), i64>, rando
     let answers: Vec<Value> = pipeline.ignore_errors().query(client).expect("the node answers");
     assert_eq!(answers.len(), asked.len());
     for ((key, by), answer) in asked.into_iter().zip(answers) {
-        // A write to a moving partition is rejected if a later write to its key has already been sent there.
-        if matches!(&answer, Value::ServerError(error) if error.code() == "TRYAGAIN") {
-            continue;
-        }
         let count = counts.entry(key).or_default();
         *count += by;
         let answer: Option<i64> = redis::from_redis_value(answer).expect("it is a number");

@@ -86,6 +86,8 @@ async fn commands_work_from_a_node_without_a_replica() {
     }
     a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_database(far).await;
     a_failing_command_does_not_affect_the_rest_of_its_pipeline(far).await;
+    a_blocking_read_times_out_in_a_pipeline(far).await;
+    forwarded_lookups_are_counted(&nodes).await;
     keyspace_events_follow_a_move_or_report_a_gap(near, far).await;
     stop(nodes).await;
 }
@@ -220,6 +222,43 @@ async fn a_failing_command_does_not_affect_the_rest_of_its_pipeline(node: &Node)
     for (command, expected) in steps {
         assert_eq!(client.reply().await.split(' ').next(), Some(expected), "{command}");
     }
+}
+
+async fn a_blocking_read_times_out_in_a_pipeline(node: &Node) {
+    for database in [1, 3] {
+        let mut client = Client::connect(node, database).await;
+        for stream in 0..4 {
+            client.send(&format!("XREAD BLOCK 1 STREAMS s{stream} $\r\nPING")).await;
+            assert_eq!(
+                [client.reply().await, client.reply().await],
+                ["nil", "PONG"],
+                "s{stream} in db{database}"
+            );
+        }
+    }
+}
+
+async fn forwarded_lookups_are_counted(nodes: &[Node]) {
+    let counts = async || {
+        let mut sums = [0, 0];
+        for node in nodes {
+            let mut client = Client::connect(node, 0).await;
+            client.send("INFO stats\r\nPING").await;
+            let mut line = String::new();
+            while line != "+PONG" {
+                line = client.line().await;
+                for (sum, name) in sums.iter_mut().zip(["keyspace_hits:", "keyspace_misses:"]) {
+                    *sum += line.strip_prefix(name).map_or(0, |count| count.parse::<u64>().unwrap());
+                }
+            }
+        }
+        sums
+    };
+    let ([hits, misses], mut client) = (counts().await, Client::connect(&nodes[2], 1).await);
+    client.check(&[("SET seen v", "OK"), ("GET seen", "v")]).await;
+    client.send("GET seen\r\nGET unseen").await;
+    assert_eq!([client.reply().await, client.reply().await], ["v", "nil"]);
+    assert_eq!(counts().await, [hits + 2, misses + 1]);
 }
 
 /// Sets `key` until the subscriber receives its event, and returns all messages received meanwhile.

@@ -51,6 +51,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 Stop::Behind(caught_up) => {
+                    self.session.in_flight.send_stretch();
                     let caught_up = self.wait_while_flushing(caught_up).await?;
                     let has_failed = caught_up.is_err();
                     self.session.caught_up(caught_up);
@@ -62,6 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Stop::NeedsReplies => break,
             }
         }
+        self.session.in_flight.send_stretch();
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use crate::answer::Answer;
 use crate::command::find;
 use crate::failure::is_cross_group;
 use crate::protocol::ArgsBuf;
+use crate::session::BATCH;
 
 /// Commands that run in order on one partition or table. The reply is that of the last one, or the first error.
 pub(super) struct CommandCall {
@@ -55,9 +56,14 @@ impl CommandCall {
             .any(|args| find(args.as_args().name()).is_some_and(|command| command.run.has_steps()))
     }
 
-    fn can_be_tracked(&self) -> bool {
-        !self.only_reads
-            && self.commands.iter().all(|args| find(args.as_args().name()).is_some_and(can_track))
+    /// The commands, if they form a [batch](crate::session::Batch).
+    pub(super) fn batch(&self) -> Option<&[ArgsBuf]> {
+        self.commands.split_first().filter(|(first, _)| first.as_args().name() == BATCH).map(|(_, rest)| rest)
+    }
+
+    pub(super) fn can_be_tracked(&self) -> bool {
+        let commands = self.batch().unwrap_or(&self.commands);
+        !self.only_reads && commands.iter().all(|args| find(args.as_args().name()).is_some_and(can_track))
     }
 
     async fn send(&self, peer: &Peer, address: &Address, tracked: Option<&TrackedMessage>) -> Option<Answer> {

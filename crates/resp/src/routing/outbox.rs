@@ -17,10 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::lost_replies::can_track;
 use super::{Caller, wire};
 use crate::answer::Answer;
-use crate::command::{Command, flag};
 use crate::failure::Failure;
 use crate::protocol::Args;
 
@@ -62,17 +60,17 @@ struct QueuedCall {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum CallKind {
+pub(super) enum CallKind {
     Read,
     Write,
     TrackedWrite,
 }
 
 impl CallKind {
-    fn of(command: &Command) -> Self {
-        match command.has(flag::READONLY) {
+    pub(super) fn new(only_reads: bool, can_be_tracked: bool) -> Self {
+        match only_reads {
             true => Self::Read,
-            false if can_track(command) => Self::TrackedWrite,
+            false if can_be_tracked => Self::TrackedWrite,
             false => Self::Write,
         }
     }
@@ -96,10 +94,10 @@ impl Outbox {
         &self,
         caller: &Caller,
         address: &Address,
-        command: &Command,
-        args: Args<'_>,
+        kind: CallKind,
+        commands: &[Args<'_>],
     ) -> impl Future<Output = Option<FirstAttempt>> + use<> {
-        let ((sender, attempt), kind) = (oneshot::channel(), CallKind::of(command));
+        let (sender, attempt) = oneshot::channel();
         let mut open = self.0.lock();
         loop {
             let batch = open.upgrade().unwrap_or_else(|| {
@@ -114,7 +112,7 @@ impl Outbox {
                 continue;
             }
             let start = batch.bytes.len();
-            wire::append_call(&mut batch.bytes, caller, address, kind == CallKind::Read, &[args]);
+            wire::append_call(&mut batch.bytes, caller, address, kind == CallKind::Read, commands);
             let bytes = start..batch.bytes.len();
             batch.calls.push(QueuedCall { group: address.group, kind, bytes, caller: sender });
             break;

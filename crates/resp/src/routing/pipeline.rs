@@ -1,38 +1,48 @@
-//! Lets consecutive commands of a pipeline share a round trip: reads or writes of a remote, unpartitioned table, or
-//! scripts on the same keys of a replicated database.
+//! Lets consecutive commands of a pipeline share round trips and commits: simple commands on a remote table or on
+//! strong partitions, and scripts on the same keys of a replicated database.
 //!
-//! They must take effect in order, so none may be retried after a later one was applied. Writes and scripts therefore form
-//! one commit, and run in turn if that is refused. If a read fails, it and all later ones are repeated in turn.
+//! Such a *stretch* is divided into batches, each with reads, writes or scripts for one group (`pipeline/batch.rs`).
+//!
+//! Invariant: commands take effect in order if they have the same hash slot, or the same unpartitioned table. They are
+//! in one batch, or the later one is in a later *phase*, which starts once all earlier batches have their replies.
 
+mod batch;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_table::router::{Address, Destination, Outcome, Protocol};
-use parking_lot::Mutex;
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use mnemon_platform::waits::Wait;
+use mnemon_store::Op;
+use mnemon_table::Partitioned;
+use mnemon_table::router::{Address, Destination};
 use tokio::sync::oneshot;
 
 use super::outbox::{BATCHED_BYTES_MAX, CALLS_MAX};
-use super::transaction::elements;
-use super::{Caller, Routed, RoutedTransaction, Tokens, tables_to_reach, wire};
-use crate::answer::Answer;
+use super::{Caller, tables_to_reach, with_partition_name};
 use crate::command::argument::arg;
-use crate::command::{Command, Family, Plan, Run, find, flag};
-use crate::failure::Failure;
+use crate::command::{Command, Family, Plan, Run, flag};
+use crate::host::Host;
 use crate::lanes::Footprint;
-use crate::protocol::{Args, ArgsBuf};
-use crate::script::sequence;
-use crate::session::{PendingReply, Session, context};
+use crate::protocol::Args;
+use crate::session::{PendingReply, context};
+use batch::{Batch, Kind, lost_reply};
 
 /// The size of the requests after which a stretch takes no further command.
 const STRETCH_BYTES: usize = 256 << 10;
-/// The most scripts in a stretch. They count as one in a batch, and delay the scripts of other clients.
+/// The most scripts in a stretch. They count as one in a lane, and delay the scripts of other clients.
 const SCRIPTS_MAX: usize = 16;
 
-/// Commands that travel together. They are sent when the reply to the first is polled.
+/// Commands that have not been sent yet.
 pub(crate) struct Stretch {
-    kind: Kind,
+    caller: Caller,
+    scope: Scope,
+    batches: Vec<Batch>,
+    /// The position of the last batch that uses each hash slot.
+    last_batches: BTreeMap<u16, usize>,
+    commands: usize,
     bytes: usize,
-    /// `None` once they have been sent.
-    commands: Arc<Mutex<Option<Vec<Queued>>>>,
 }
 
 impl std::fmt::Debug for Stretch {
@@ -41,158 +51,215 @@ impl std::fmt::Debug for Stretch {
     }
 }
 
-/// Reads do not travel with writes, whose replies could then be lost because the message is too large.
-#[derive(Clone)]
-enum Kind {
-    Reads(String),
-    Writes(String),
+/// What the commands of a stretch have in common.
+enum Scope {
+    Partitions,
+    Table(Address),
     Scripts(Footprint),
 }
 
-struct Queued {
-    command: &'static Command,
-    args: ArgsBuf,
-    reply: oneshot::Sender<Answer>,
+/// The partition of a command's keys, and the Raft group that has it.
+pub(crate) struct Placed<'p> {
+    pub(crate) of: &'p Arc<Partitioned>,
+    pub(crate) index: usize,
+    pub(crate) group: u32,
+    pub(crate) slots: &'p [u16],
 }
 
-type Commands<'c> = [(&'static Command, Args<'c>)];
+/// The writes whose replies contain stored values, besides `SET … GET`.
+const RETURN_VALUES: [&str; 13] = [
+    "getset",
+    "getdel",
+    "getex",
+    "lpop",
+    "rpop",
+    "lmpop",
+    "spop",
+    "zpopmin",
+    "zpopmax",
+    "zmpop",
+    "xreadgroup",
+    "xclaim",
+    "xautoclaim",
+];
 
-impl Kind {
-    /// Returns `None` for a command that must travel alone.
-    fn of(caller: &Caller, command: &Command, args: Args<'_>) -> Option<Self> {
-        let (host, catalog) = (&caller.host, &caller.host.catalog);
-        let directory = catalog.directory();
-        match command.run {
-            _ if command.waits != 0 || args.extent() > BATCHED_BYTES_MAX => None,
-            Run::Script(_) if command.may_write() => {
-                let is_known = command.name == "eval" || host.scripts.find(arg(args, 1)).is_some();
-                let is_shared =
-                    catalog.has_batches() && directory.is_transactional(&format!("db{}", caller.database));
-                Footprint::of(command, args, caller.database)
-                    .filter(|_| is_known && is_shared)
-                    .map(Self::Scripts)
-            }
-            Run::Data(plan) => {
-                // A command that reads before it writes could make the whole transaction conflict.
-                let is_simple = || match command.family {
-                    // A transaction checks unique values only at its end.
-                    Family::Table => {
-                        let table = catalog.get(&String::from_utf8_lossy(arg(args, 1)));
-                        command.splitting.is_by_row()
-                            && table.is_ok_and(|table| table.schema().unique_indexes().next().is_none())
-                    }
-                    _ => {
-                        let plan = plan(&context(host, catalog.database(caller.database)), args);
-                        command.has_keys() && matches!(plan, Plan::One(..) | Plan::Many(..) | Plan::Read(..))
-                    }
-                };
-                let [table] = tables_to_reach(command, args, caller.database).try_into().ok()?;
-                let is_remote =
-                    directory.remote_group(&table).is_some() && directory.partitions_of(&table).is_none();
-                let kind = if command.has(flag::READONLY) { Self::Reads } else { Self::Writes };
-                (is_remote && is_simple()).then(|| kind(table))
-            }
-            _ => None,
-        }
+/// Whether a command may share a batch. One that reads before it writes could make the whole batch conflict. A write that
+/// returns values does so only if its rows are on this node, or the replies could together exceed a message, and be lost.
+pub(crate) fn is_simple(
+    host: &Host,
+    database: usize,
+    (command, args): (&Command, Args<'_>),
+    is_here: bool,
+) -> bool {
+    let (Run::Data(plan), catalog) = (command.run, &host.catalog) else { return false };
+    if command.waits != 0 || args.extent() > BATCHED_BYTES_MAX || !catalog.has_batches() {
+        return false;
     }
+    if command.family == Family::Table {
+        // A commit checks unique values only at its end.
+        let table = || catalog.get(&String::from_utf8_lossy(arg(args, 1)));
+        return command.splitting.is_by_row()
+            && table().is_ok_and(|table| table.schema().unique_indexes().next().is_none());
+    }
+    let plan = plan(&context(host, catalog.database(database)), args);
+    let returns_values = || {
+        RETURN_VALUES.contains(&command.name)
+            || matches!(plan, Plan::One(_, Op::Put { over_bytes_only: true, .. }, _))
+    };
+    command.has_keys()
+        && matches!(plan, Plan::One(..) | Plan::Many(..) | Plan::Read(..))
+        && (is_here || !returns_values())
+}
 
-    /// Returns the replies to the first commands, or to all. The others have had no effect.
-    async fn run_together(&self, caller: &Caller, commands: &Commands<'_>) -> Vec<Answer> {
-        let result = match self {
-            Self::Reads(table) => return read_together(caller, table, commands).await.unwrap_or_default(),
-            Self::Writes(_) => {
-                let mut transaction = RoutedTransaction::new(caller.clone(), Tokens::new());
-                commands.iter().for_each(|(command, args)| transaction.push(command, *args, caller.database));
-                transaction.run().await
-            }
-            Self::Scripts(_) => {
-                let sequence = sequence::pack(commands);
-                let evalsha = find(sequence.as_args().name()).expect("a sequence is an `EVALSHA`");
-                let answer = Session::run_detached(caller, evalsha, sequence.as_args()).await;
-                elements(&answer, caller).ok_or(answer)
-            }
-        };
-        match result {
-            Ok(answers) => answers,
-            Err(failure) if failure.is_outage() => vec![failure; commands.len()],
-            // The refusal may be due to one of the commands.
-            Err(refusal) if refusal.is_error() => Vec::new(),
-            Err(_) => vec![lost_reply(); commands.len()],
+impl Scope {
+    /// The scope of a script, or of a command on an unpartitioned table. Returns `None` if it must travel alone.
+    fn of(Caller { host, database, .. }: &Caller, command: &Command, args: Args<'_>) -> Option<Self> {
+        let (catalog, directory) = (&host.catalog, host.catalog.directory());
+        if matches!(command.run, Run::Script(_)) {
+            let is_known = command.name == "eval" || host.scripts.find(arg(args, 1)).is_some();
+            let is_shared = catalog.has_batches() && directory.is_transactional(&format!("db{database}"));
+            let fits = command.may_write() && args.extent() <= BATCHED_BYTES_MAX && is_known && is_shared;
+            return Footprint::of(command, args, *database).filter(|_| fits).map(Self::Scripts);
         }
+        let [table] = tables_to_reach(command, args, *database).try_into().ok()?;
+        let to = Destination::whole(table);
+        let group = directory.remote_group(to.name()).and(directory.raft_group(&to))?;
+        is_simple(host, *database, (command, args), false).then_some(Self::Table(Address { to, group }))
     }
 }
 
 impl Stretch {
-    /// Starts a stretch with its first command, unless that must travel alone.
-    pub(crate) fn begin(
-        caller: Caller,
-        command: &'static Command,
-        args: Args<'_>,
-    ) -> Option<(Self, PendingReply)> {
-        let (kind, commands) = (Kind::of(&caller, command, args)?, Arc::new(Mutex::new(Some(Vec::new()))));
-        let mut stretch = Self { kind: kind.clone(), bytes: 0, commands: commands.clone() };
-        let first_reply = stretch.push(command, args);
-        let running = async move {
-            let commands = commands.lock().take().unwrap_or_default();
-            run(&caller, &kind, commands).await;
-            first_reply.await
-        };
-        Some((stretch, Box::pin(running)))
+    fn new(caller: Caller, scope: Scope) -> Self {
+        Self { caller, scope, batches: Vec::new(), last_batches: BTreeMap::new(), commands: 0, bytes: 0 }
+    }
+
+    /// An empty stretch for [`push_to_partition`](Self::push_to_partition).
+    pub(crate) fn on_partitions(caller: Caller) -> Self {
+        Self::new(caller, Scope::Partitions)
+    }
+
+    /// An empty stretch that [accepts](Self::accepts) this command, unless that must travel alone.
+    pub(crate) fn for_command(caller: Caller, command: &Command, args: Args<'_>) -> Option<Self> {
+        Scope::of(&caller, command, args).map(|scope| Self::new(caller, scope))
+    }
+
+    /// Whether no other command may start before the stretch has its replies.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        !matches!(self.scope, Scope::Partitions)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        let count_max = if matches!(self.scope, Scope::Scripts(_)) { SCRIPTS_MAX } else { CALLS_MAX };
+        self.bytes >= STRETCH_BYTES || self.commands >= count_max
+    }
+
+    pub(crate) fn has_slot(&self, slot: u16) -> bool {
+        self.last_batches.contains_key(&slot)
     }
 
     /// Whether [`push`](Self::push) may be called with this command.
-    pub(crate) fn accepts(&self, caller: &Caller, command: &Command, args: Args<'_>) -> bool {
-        let count_max = match (&self.kind, Kind::of(caller, command, args)) {
-            (Kind::Reads(own), Some(Kind::Reads(table))) | (Kind::Writes(own), Some(Kind::Writes(table)))
-                if *own == table =>
-            {
-                CALLS_MAX
+    pub(crate) fn accepts(&self, command: &Command, args: Args<'_>) -> bool {
+        !self.is_full()
+            && match (&self.scope, Scope::of(&self.caller, command, args)) {
+                (Scope::Table(own), Some(Scope::Table(table))) => *own == table,
+                (Scope::Scripts(own), Some(Scope::Scripts(keys))) => own.overlaps(&keys),
+                _ => false,
             }
-            (Kind::Scripts(own), Some(Kind::Scripts(keys))) if own.overlaps(&keys) => SCRIPTS_MAX,
-            _ => return false,
-        };
-        self.bytes < STRETCH_BYTES && self.commands.lock().as_ref().is_some_and(|all| all.len() < count_max)
     }
 
-    /// Adds a command. Its reply must be awaited after those of the earlier ones.
-    pub(crate) fn push(&mut self, command: &'static Command, args: Args<'_>) -> PendingReply {
-        let (reply, replied) = oneshot::channel();
-        self.bytes += args.extent();
-        if let Some(commands) = &mut *self.commands.lock() {
-            commands.push(Queued { command, args: args.to_buf(), reply });
+    /// Adds a command to an exclusive stretch.
+    pub(crate) fn push(&mut self, command: &Command, args: Args<'_>) -> PendingReply {
+        let kind = match &self.scope {
+            Scope::Table(address) => Kind::of(command, address.group, None),
+            _ => Kind::Scripts,
+        };
+        if self.batches.last().is_none_or(|last| last.kind != kind) {
+            let to = if let Scope::Table(address) = &self.scope {
+                address.to.clone()
+            } else {
+                Destination::whole("")
+            };
+            self.batches.push(Batch::new(kind, self.batches.len(), to));
         }
-        Box::pin(async move { replied.await.unwrap_or_else(|_| lost_reply()) })
+        self.add(self.batches.len() - 1, args)
+    }
+
+    /// Adds a [simple](is_simple) command to a stretch on partitions.
+    pub(crate) fn push_to_partition(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        on: &Placed<'_>,
+    ) -> PendingReply {
+        let kind = Kind::of(command, on.group, Some(on.of));
+        let earlier = on.slots.iter().filter_map(|slot| Some(&self.batches[*self.last_batches.get(slot)?]));
+        let phase = earlier.map(|batch| batch.phase + usize::from(batch.kind != kind)).max().unwrap_or(0);
+        let known = self.batches.iter().position(|batch| batch.phase == phase && batch.kind == kind);
+        let position = known.unwrap_or_else(|| {
+            self.batches.push(Batch::new(kind, phase, on.of.destination(on.index)));
+            self.batches.len() - 1
+        });
+        self.last_batches.extend(on.slots.iter().map(|slot| (*slot, position)));
+        if command.family == Family::Table {
+            return self
+                .add(position, with_partition_name(args, &on.of.names()[on.index], args.skip(2)).as_args());
+        }
+        self.add(position, args)
+    }
+
+    fn add(&mut self, batch: usize, args: Args<'_>) -> PendingReply {
+        let (reply, replied) = oneshot::channel();
+        (self.commands, self.bytes) = (self.commands + 1, self.bytes + args.extent());
+        self.batches[batch].push(args, reply);
+        let cause = if matches!(self.scope, Scope::Table(_)) { Wait::Network } else { Wait::Leader };
+        Box::pin(cause.during(replied).map(|answer| answer.unwrap_or_else(|_| lost_reply())))
+    }
+
+    /// Starts the commands, and returns their hash slots.
+    pub(crate) fn send(self) -> impl Iterator<Item = u16> {
+        let Self { caller, mut batches, last_batches, .. } = self;
+        tokio::spawn(async move {
+            batches.sort_by_key(|batch| batch.phase);
+            while let Some(phase) = batches.first().map(|first| first.phase) {
+                let count = batches.partition_point(|batch| batch.phase == phase);
+                join_all(Vec::from_iter(batches.drain(..count).map(|batch| batch.run(&caller)))).await;
+            }
+        });
+        last_batches.into_keys()
     }
 }
 
-fn lost_reply() -> Answer {
-    let text =
-        "OUTCOMEUNKNOWN the reply to the command was lost; check whether it was applied before retrying";
-    Answer::failed(Failure::Unknown, text)
+impl Kind {
+    fn of(command: &Command, group: u32, layout: Option<&Arc<Partitioned>>) -> Self {
+        Self::Commands {
+            only_reads: command.has(flag::READONLY),
+            group,
+            layout: layout.map(batch::Layout::of),
+        }
+    }
 }
 
-async fn run(caller: &Caller, kind: &Kind, queued: Vec<Queued>) {
-    let commands = Vec::from_iter(queued.iter().map(|queued| (queued.command, queued.args.as_args())));
-    let together = if commands.len() > 1 { kind.run_together(caller, &commands).await } else { Vec::new() };
-    let mut together = together.into_iter();
-    for Queued { command, args, reply } in queued {
-        let answer = match (together.next(), kind) {
-            (Some(answer), _) => answer,
-            (None, Kind::Scripts(_)) => Session::run_detached(caller, command, args.as_args()).await,
-            (None, _) => Routed::new(caller.clone(), command, args.as_args()).run().await,
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+    use mnemon_table::Catalog;
+
+    use super::*;
+    use crate::command::find;
+    use crate::host::Settings;
+    use crate::protocol::ArgsBuf;
+
+    #[test]
+    fn a_write_that_returns_values_shares_no_message() {
+        let host = Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default());
+        let may_share = |line: &str| {
+            let args = ArgsBuf::from_iter(line.split(' '));
+            is_simple(&host, 0, (find(args.as_args().name()).unwrap(), args.as_args()), false)
         };
-        drop(reply.send(answer));
+        assert!(["SET k v NX", "INCR k", "DEL k", "RPUSH k v", "GET k"].into_iter().all(may_share));
+        assert!(
+            !["SET k v GET", "GETDEL k", "LPOP k 9", "ZPOPMIN k", "RENAME k l"].into_iter().any(may_share)
+        );
+        assert!(RETURN_VALUES.iter().all(|name| find(name.as_bytes()).is_some()));
     }
-}
-
-/// Returns the replies up to the first read that has failed.
-async fn read_together(caller: &Caller, table: &str, reads: &Commands<'_>) -> Option<Vec<Answer>> {
-    let catalog = &caller.host.catalog;
-    let group = catalog.directory().remote_group(table).filter(|_| !catalog.is_moving(table))?;
-    let (address, mut message) = (Address { to: Destination::whole(table), group }, Vec::new());
-    reads.iter().for_each(|(_, args)| wire::append_call(&mut message, caller, &address, true, &[*args]));
-    let replies = catalog.router().first_peer(group)?.send(Protocol::Commands, message).await.ok()??;
-    let mut rest = &replies[..];
-    let next = |_| wire::take_reply(&mut rest).filter(|answer| answer.outcome() == Outcome::Done);
-    Some(reads.iter().map_while(next).collect())
 }

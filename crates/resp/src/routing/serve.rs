@@ -14,7 +14,7 @@ use crate::command::{Command, Run, START_IDS, find, flag};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::Args;
-use crate::session::{Session, Started, TrackedCall};
+use crate::session::{Batch, Session, Started, TrackedCall};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
@@ -88,7 +88,11 @@ impl Host {
                 answers.push(Some(moved(call)));
                 continue;
             }
-            match start(call, &table, &mut session, tracked).await {
+            let started = match start_batch(call, &table, tracked) {
+                Some(started) => started,
+                None => start(call, &table, &mut session, tracked).await,
+            };
+            match started {
                 Either::Left(answer) if !needs_sync(&table) => {
                     answers.push(Some(unless_moved(call, &table, answer.into_inner())));
                 }
@@ -98,6 +102,7 @@ impl Host {
                 }
             }
         }
+        self.stats.count_routed(session.lookups());
         for (index, answer) in join_all(pending).await {
             answers[index] = Some(answer);
         }
@@ -120,7 +125,8 @@ impl Host {
 
 /// Whether a call only reads and writes given keys. Scripts, transactions, scans and schema changes may take long.
 fn is_plain(call: &CommandCall) -> bool {
-    call.commands.iter().all(|args| find(args.as_args().name()).is_some_and(is_plain_command))
+    call.batch().is_some()
+        || call.commands.iter().all(|args| find(args.as_args().name()).is_some_and(is_plain_command))
 }
 
 fn is_plain_command(command: &Command) -> bool {
@@ -142,9 +148,22 @@ fn too_large(call: &CommandCall, bytes: usize, limit: usize) -> Answer {
 
 /// Runs a call on `table`, which is this node's replica of its destination.
 pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
-    let mut session = Session::serving(&call.caller.host);
-    let started = start(call, &table, &mut session, None).await;
+    let started = match start_batch(call, &table, None) {
+        Some(started) => started,
+        None => {
+            let mut session = Session::serving(&call.caller.host);
+            let started = start(call, &table, &mut session, None).await;
+            call.caller.host.stats.count_routed(session.lookups());
+            started
+        }
+    };
     finish(call, &table, started).await
+}
+
+/// Returns `None` if the call is not a batch.
+fn start_batch(call: &CommandCall, table: &Arc<Table>, tracked: Option<TrackedCall>) -> Option<Started> {
+    let batch = Batch { caller: &call.caller, to: &call.to, only_reads: call.only_reads, tracked };
+    call.batch().map(|commands| Either::Right(batch.run(table.clone(), commands)))
 }
 
 /// Awaits the reply of a call that has started.

@@ -13,11 +13,14 @@ use crate::command::Command;
 use crate::command::argument::{arg, integer};
 use crate::command::script::{key_count, parse_script_call};
 use crate::error_reply;
-use crate::protocol::{Args, ArgsBuf};
+use crate::protocol::{Args, ArgsBuf, Version};
 
 const NAME: [&[u8]; 2] = [b"EVALSHA", b"sequence"];
 /// A script that needs longer fails the sequence. It then runs alone, where `SCRIPT KILL` can stop it.
 const RUN_TIME_MAX: Duration = Duration::from_millis(500);
+/// Larger replies could exceed a message between nodes, and be lost. The scripts then run in turn.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+const TOO_LARGE: Answer = Answer::error("ERR the replies of these scripts are too large to travel together");
 
 pub(crate) fn pack(scripts: &[(&Command, Args<'_>)]) -> ArgsBuf {
     let keys =
@@ -52,14 +55,15 @@ fn unpack(args: Args<'_>) -> Result<Vec<Args<'_>>, Answer> {
 /// Runs each script for at most `within`.
 ///
 /// # Errors
-/// The reply for a script that is unknown or was stopped. The workspace must then not commit.
+/// The reply for a script that is unknown or was stopped, or for replies that are too large. The workspace must then not commit.
 pub(super) fn run(workspace: &mut Workspace<'_>, args: Args<'_>, within: Duration) -> Result<Answer, Answer> {
     let run_one = |args| {
         let call = parse_script_call(workspace.host(), args)?;
         workspace.run_call(&call, args, within.min(RUN_TIME_MAX))
     };
-    let answers = unpack(args)?.into_iter().map(run_one).collect::<Result<_, _>>();
+    let answers = unpack(args)?.into_iter().map(run_one).collect::<Result<Vec<_>, _>>();
     // There is no slower place in which the sequence could run again.
     workspace.is_too_slow &= within < MAX_RUN_TIME;
-    answers.map(Answer::All)
+    let answer = Answer::All(answers?);
+    if answer.to_bytes(Version::Resp2).len() > REPLY_BYTES_MAX { Err(TOO_LARGE) } else { Ok(answer) }
 }

@@ -6,6 +6,7 @@
 //! if only those rows have changed, the transaction is planned again. Queries run after the commit, each
 //! against the state at its position in the queue.
 
+mod batch;
 mod guarded_reads;
 mod planner;
 mod replay;
@@ -24,6 +25,7 @@ use crate::routing::Site;
 use crate::session::guard;
 use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
+pub(crate) use batch::{BATCH, Batch};
 use planner::{Attempt, PlannedReply, Planner};
 pub(crate) use replay::rebuild_reply;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use mnemon_store::CommitResult;
-use mnemon_table::Table;
+use mnemon_store::{CommitResult, TableOp};
+use mnemon_table::{Catalog, Partitioned, Table};
 
-use super::routing::is_rejected_by_move;
+use super::routing::{is_rejected_by_move, retry_if_moved};
 use super::{Execution, Session, context, settle_many};
 use crate::command::{Command, Family, Plan, Run, Target};
 use crate::protocol::Args;
@@ -23,17 +23,7 @@ pub(super) fn run(session: &mut Session, command: &'static Command, args: Args<'
     let Plan::Many(Target::Database, mut ops, finish) = plan(&context(&host, &session.database), args) else {
         return None;
     };
-    let (directory, mut replicas) = (catalog.directory(), Vec::<Arc<Table>>::with_capacity(ops.len()));
-    for op in &mut ops {
-        let replica = directory.partition_here(&of.names()[of.of_key(op.op.key()?)])?;
-        let is_usable =
-            replica.check_open().is_ok() && !replica.answers_at_once() && !replica.may_have_moved();
-        if !is_usable || replicas.first().is_some_and(|first| first.id().slot() != replica.id().slot()) {
-            return None;
-        }
-        op.table = replica.id();
-        replicas.push(replica);
-    }
+    let replicas = assign_partitions(catalog, &of, &mut ops)?;
     let result = if ops.iter().all(|op| op.op.is_read()) {
         match session.catch_up(replicas.first().filter(|first| !first.has_prepared_writes())?) {
             Some(Execution::Done(answer)) if is_rejected_by_move(&answer) => return None,
@@ -41,8 +31,7 @@ pub(super) fn run(session: &mut Session, command: &'static Command, args: Args<'
             None => {}
         }
         let read = catalog.read_here(ops, session.allows_stale_reads);
-        // Another group may accept writes to a partition that has been fenced or has left during the read.
-        if replicas.iter().any(|replica| replica.may_have_moved() || replica.is_remote()) {
+        if !have_stayed(&replicas) {
             return None;
         }
         if let CommitResult::Ready(Ok(applied)) = &read {
@@ -54,13 +43,33 @@ pub(super) fn run(session: &mut Session, command: &'static Command, args: Args<'
     };
     match settle_many(session.database.clone(), args, result, finish) {
         Execution::Done(answer) if is_rejected_by_move(&answer) => None,
-        Execution::Later(answering) => {
-            let again = session.routed(command, args);
-            Some(Execution::Later(Box::pin(async move {
-                let answer = answering.await;
-                if is_rejected_by_move(&answer) { again.run().await } else { answer }
-            })))
-        }
+        Execution::Later(answering) => Some(retry_if_moved(answering, session.routed(command, args))),
         done => Some(done),
     }
+}
+
+/// Addresses each operation to this node's replica of its key's partition, and returns those replicas. Returns `None`
+/// unless they are all usable and in one Raft group.
+pub(super) fn assign_partitions(
+    catalog: &Catalog,
+    of: &Partitioned,
+    ops: &mut [TableOp<'_>],
+) -> Option<Vec<Arc<Table>>> {
+    let (directory, mut replicas) = (catalog.directory(), Vec::<Arc<Table>>::with_capacity(ops.len()));
+    for op in ops {
+        let replica = directory.partition_here(&of.names()[of.of_key(op.op.key()?)])?;
+        let is_usable =
+            replica.check_open().is_ok() && !replica.answers_at_once() && !replica.may_have_moved();
+        if !is_usable || replicas.first().is_some_and(|first| first.id().slot() != replica.id().slot()) {
+            return None;
+        }
+        op.table = replica.id();
+        replicas.push(replica);
+    }
+    Some(replicas)
+}
+
+/// Call this after a read. Another group may accept writes to a table that has been fenced or has left meanwhile.
+pub(super) fn have_stayed(replicas: &[Arc<Table>]) -> bool {
+    !replicas.iter().any(|replica| replica.may_have_moved() || replica.is_remote() || replica.is_superseded())
 }

@@ -29,7 +29,8 @@ impl Session {
     /// Runs a command while earlier commits are in flight. Returns `None` if it must wait for them.
     pub(crate) fn execute_pipelined(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
-        let is_pipelined = matches!(command.run, Run::Data(_)) || self.in_flight.stretch.is_some();
+        let exclusive = self.in_flight.stretch.as_ref().filter(|stretch| stretch.is_exclusive());
+        let is_pipelined = matches!(command.run, Run::Data(_)) || exclusive.is_some();
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !is_pipelined {
             return None;
         }
@@ -39,8 +40,8 @@ impl Session {
         }
         let may_route = self.may_route();
         let on_partition = if may_route { self.partition_of(command, args) } else { None };
-        let may_follow = match &self.in_flight.stretch {
-            Some(stretch) => stretch.accepts(&self.caller(), command, args),
+        let may_follow = match exclusive {
+            Some(stretch) => stretch.accepts(command, args),
             // A retry of a routed command must not be reordered with the earlier ones.
             None => !may_route || on_partition.is_some() || !self.needs_router(command, args),
         };
@@ -53,7 +54,9 @@ impl Session {
             return Some(Execution::Done(answer));
         }
         match on_partition {
-            _ if let Some(stretch) = &mut self.in_flight.stretch => {
+            _ if let Some(stretch) =
+                self.in_flight.stretch.as_mut().filter(|stretch| stretch.is_exclusive()) =>
+            {
                 Some(Execution::Later(stretch.push(command, args)))
             }
             Some(on) => self.begin_pipelined(&on),
@@ -64,7 +67,7 @@ impl Session {
     }
 
     /// Submits a write-only command if its commit is asynchronous. Otherwise does nothing.
-    pub(super) fn propose(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
+    fn propose(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         let Run::Data(plan) = command.run else { return None };
         let context = context(&self.host, &self.database);
         let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());

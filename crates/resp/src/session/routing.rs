@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_table::router::{Outcome, Rejected};
 use mnemon_table::{Partitioned, Table, TableError, check_whole};
 
-use super::{Execution, Session, Started, one_group};
+use super::{Execution, PendingReply, Session, Started, one_group};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, flag, info};
@@ -80,7 +80,8 @@ impl Session {
     /// Starts a command that the next ones of its pipeline may join. Returns `None` if it must run alone.
     pub(super) fn begin_stretch(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         let caller = self.host.catalog.has_groups().then(|| self.caller())?;
-        let (stretch, answering) = Stretch::begin(caller, command, args)?;
+        let mut stretch = Stretch::for_command(caller, command, args)?;
+        let answering = stretch.push(command, args);
         (self.in_flight.stretch, self.proposed) = (Some(stretch), true);
         Some(Execution::Later(answering))
     }
@@ -114,17 +115,6 @@ impl Session {
         Some(OnPartition { command, args, slots, of, index })
     }
 
-    fn run_on_partition(&mut self, on: &OnPartition<'_>) -> Execution {
-        let Some(replica) = self.host.catalog.directory().partition_here(on.name()) else {
-            return self.redirection(on).map_or_else(|| self.route_first(on), Execution::Done);
-        };
-        match self.try_replica(on, &replica) {
-            None => self.route_first(on),
-            Some(Execution::Later(answering)) => self.await_first(on, answering),
-            Some(other) => other,
-        }
-    }
-
     /// Runs a command on this node's replica of its partition. Returns `None` if the router must run it instead.
     pub(super) fn try_replica(&mut self, on: &OnPartition<'_>, replica: &Arc<Table>) -> Option<Execution> {
         // A replica that is loading or damaged would report its keys as missing.
@@ -143,7 +133,7 @@ impl Session {
 
     /// Called when the pending replies have arrived. Some of their commands may have run on other nodes.
     pub(crate) fn replies_arrived(&mut self) {
-        let had_stretch = self.in_flight.stretch.is_some();
+        let had_stretch = self.in_flight.has_sent_stretch;
         self.in_flight.clear();
         self.freshness.forget_table_names();
         if self.may_route() || had_stretch {
@@ -153,7 +143,7 @@ impl Session {
 
     /// Calls `run` with the session and the arguments that make a command address this node's replica of its
     /// partition.
-    pub(super) fn with_replica<T>(
+    fn with_replica<T>(
         &mut self,
         on: &OnPartition<'_>,
         replica: Arc<Table>,
@@ -207,4 +197,12 @@ impl Session {
 pub(super) fn is_rejected_by_move(answer: &Answer) -> bool {
     let Outcome::Rejected(rejected) = answer.outcome() else { return false };
     !matches!(rejected, Rejected::NoQuorum | Rejected::Unsupported)
+}
+
+/// Awaits the reply of this node's replica, and passes the command to the router if its rows have moved.
+pub(super) fn retry_if_moved(answering: PendingReply, again: Routed) -> Execution {
+    Execution::Later(Box::pin(async move {
+        let answer = answering.await;
+        if is_rejected_by_move(&answer) { again.run().await } else { answer }
+    }))
 }

@@ -105,6 +105,8 @@ impl Session {
     /// Tries a command, and blocks if no element is available.
     #[cold]
     pub(super) fn run_waiting(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
+        // Nothing starts behind a blocking command, so none of its steps may wait for others to join it.
+        self.is_followed = false;
         let wait = match blocking_timeout(command, args) {
             Ok(wait) => wait,
             Err(refusal) => return Execution::Done(refusal),

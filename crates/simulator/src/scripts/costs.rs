@@ -71,6 +71,7 @@ async fn closure_cost(cluster: &Cluster, node: usize, table: &str, reads: i64) -
 pub(crate) async fn check_messages(cluster: &Rc<Cluster>) {
     retry(cluster, "T.PLACE db1 COPIES n1,n2 STORAGE ram").await;
     retry(cluster, "T.PLACE db2 PARTITIONS 8 COPIES 3 STORAGE ram").await;
+    retry(cluster, "T.PLACE db3 PARTITIONS 6 COPIES 2 STORAGE ram").await;
     retry(cluster, "T.CREATE remote ATTRS id,v COPIES n1,n2 STORAGE ram").await;
     retry(cluster, "T.CREATE spread ATTRS id,v PARTITIONS 8 COPIES 3 STORAGE ram").await;
     until_redundant(cluster).await;
@@ -79,6 +80,16 @@ pub(crate) async fn check_messages(cluster: &Rc<Cluster>) {
     assert_eq!(cost(cluster, REMOTE, "1", &each("GET k#")).await, [1, 0], "16 reads without a replica");
     let scripts = each("EVAL return(redis.call('INCR',KEYS[1])) 1 n");
     assert_eq!(cost(cluster, REMOTE, "1", &scripts).await, [1, 1], "16 scripts on one key");
+    assert_eq!(cost(cluster, OBSERVER, "2", &each("SET k# v")).await, [0, 1], "16 writes in one group");
+    // Each node has two of the three groups.
+    let mixed = Vec::from_iter((0..16).flat_map(|key| {
+        ["INCR c#", "EXPIRE c# 100", "GET c#"].map(|command| command.replace('#', &key.to_string()))
+    }));
+    assert_eq!(
+        cost(cluster, REMOTE, "3", &mixed).await,
+        [2, 2],
+        "writes and reads of 16 keys in three groups"
+    );
     let all = |command: &str, arguments: &str| [format!("{command} {}", each(arguments).join(" "))];
     assert_eq!(cost(cluster, OBSERVER, "2", &all("MSET", "k# v")).await, [0, 1], "MSET in one group");
     assert_eq!(cost(cluster, OBSERVER, "2", &all("MGET", "k#")).await, [0, 0], "MGET in one group");

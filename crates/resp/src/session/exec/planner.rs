@@ -97,9 +97,14 @@ impl Planner<'_> {
     /// Plans the commands as they were planned for a receipt's commit. Returns `None` if they need other rows.
     pub(super) fn plan_again(self, queue: &Queue, receipt: &Receipt) -> Option<Vec<PlannedReply>> {
         let Planned { pieces, ops, reads, unavailable } = self.plan_all(queue, GuardedReads::before(receipt));
-        let has_all_rows = reads.into_checks().is_ok_and(|further| further.is_empty())
-            && pieces.iter().all(|piece| piece.queried_table().is_none());
-        (has_all_rows && unavailable.is_none() && ops.len() == receipt.outcomes.len()).then_some(pieces)
+        (unavailable.is_none() && is_complete(reads, &pieces) && ops.len() == receipt.outcomes.len())
+            .then_some(pieces)
+    }
+
+    /// Plans commands that need no rows for that. Returns `None` if one does, or if its table is unavailable.
+    pub(super) fn plan_without_rows(self, queue: &Queue) -> Option<(Vec<PlannedReply>, Vec<TableOp<'_>>)> {
+        let Planned { pieces, ops, reads, unavailable } = self.plan_all(queue, GuardedReads::default());
+        (unavailable.is_none() && is_complete(reads, &pieces)).then_some((pieces, ops))
     }
 
     fn submit(self, checks: Vec<Check<'_>>, ops: Vec<TableOp<'_>>) -> Submitted {
@@ -221,7 +226,18 @@ impl Planner<'_> {
     }
 }
 
+/// Whether the replies follow from the outcomes alone.
+fn is_complete(reads: GuardedReads<'_>, pieces: &[PlannedReply]) -> bool {
+    reads.into_checks().is_ok_and(|checks| checks.is_empty())
+        && pieces.iter().all(|piece| piece.queried_table().is_none())
+}
+
 impl PlannedReply {
+    /// The table of the command's operations, unless it only reads a key of the selected database.
+    pub(super) fn table(&self) -> Option<&Arc<Table>> {
+        if let Self::One(table, _) | Self::Many(table, ..) = self { Some(table) } else { None }
+    }
+
     /// The table that is read from the commit's snapshot, if this is a query.
     fn queried_table(&self) -> Option<TableId> {
         match self {

@@ -7,7 +7,7 @@ use mnemon_store::receipts::{Receipt, ReplySource};
 use mnemon_table::Table;
 
 use super::planner::Planner;
-use super::{Queue, answer_all};
+use super::{BATCH, Queue, answer_all};
 use crate::answer::Answer;
 use crate::command::find;
 use crate::host::Host;
@@ -15,7 +15,7 @@ use crate::protocol::ArgsBuf;
 use crate::session::arrival::with_timeout;
 use crate::session::is_first_attempt;
 
-/// The reply to the last of `commands`, which are one command or a transaction. Returns `None` if the receipt does
+/// The reply to the last of `commands`, which are one command, a batch or a transaction. Returns `None` if the receipt does
 /// not determine it.
 pub(crate) fn rebuild_reply(
     host: &Arc<Host>,
@@ -30,7 +30,7 @@ pub(crate) fn rebuild_reply(
     }
     let (mut queue, mut transaction_start) = (Queue::default(), None);
     for args in commands.iter().map(ArgsBuf::as_args) {
-        let command = find(args.name())?;
+        let command = find(if args.name() == BATCH { b"multi" } else { args.name() })?;
         match command.name {
             "watch" | "exec" => {}
             "multi" => transaction_start = Some(queue.commands.len()),
