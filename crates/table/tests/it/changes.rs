@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mnemon_store::{Kind, ManualClock};
 use mnemon_table::schema::{AttributeType, Schema};
-use mnemon_table::{Catalog, Reshape, Table, TableError};
+use mnemon_table::{Catalog, Prepared, Reshape, Table, TableError};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 const ROWS: i64 = 1_000;
@@ -225,9 +225,10 @@ async fn a_transaction_that_begins_during_a_transformation_writes_after_it() {
                     let table = table.clone();
                     async move {
                         let fields = [TermRef::from(5_000i64), TermRef::from(3i64), TermRef::from("old")];
-                        let arity = table.schema().arity();
+                        // The transformation may end between this and the write.
+                        let (epoch, arity) = (table.schema_epoch(), table.schema().arity());
                         let record = Record::new(fields[..arity].iter().copied())?;
-                        tx.write(&table, record.as_ref()).await.map(|()| arity)
+                        tx.write(&table, Prepared::new(epoch, record.as_ref())).await.map(|()| arity)
                     }
                 })
                 .await
