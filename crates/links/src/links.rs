@@ -58,8 +58,8 @@ pub(crate) struct Owner {
 
 impl Links {
     /// Binds the listen address. Other nodes can then connect, but wait until [`Links::serve`] is called.
-    /// Must be called in a tokio runtime with timers and I/O enabled; all tasks but those of
-    /// the [workers](Links::set_workers) run on that runtime.
+    /// Must be called in a tokio runtime with timers and I/O enabled. All tasks run on that runtime,
+    /// except those of the [workers](Links::set_workers).
     ///
     /// # Errors
     /// `Unprotected` if other machines can reach the address and there is no secret; `EmptySecret`;

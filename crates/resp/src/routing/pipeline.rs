@@ -51,7 +51,7 @@ impl std::fmt::Debug for Stretch {
     }
 }
 
-/// What the commands of a stretch have in common.
+/// Determines which commands can join a stretch.
 enum Scope {
     Partitions,
     Table(Address),
@@ -83,8 +83,9 @@ const RETURN_VALUES: [&str; 13] = [
     "xautoclaim",
 ];
 
-/// Whether a command may share a batch. One that reads before it writes could make the whole batch conflict. A write that
-/// returns values does so only if its rows are on this node, or the replies could together exceed a message, and be lost.
+/// Whether a command can be part of a batch. Commands that read before they write cannot, because a conflict would fail
+/// the whole batch. Writes that return stored values cannot be sent to another node in a batch, because their combined
+/// replies could exceed the message limit and be lost.
 pub(crate) fn is_simple(
     host: &Host,
     database: usize,

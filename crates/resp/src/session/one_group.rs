@@ -69,7 +69,7 @@ pub(super) fn assign_partitions(
     Some(replicas)
 }
 
-/// Call this after a read. Another group may accept writes to a table that has been fenced or has left meanwhile.
+/// Whether no table was fenced or moved. Call this after a read, which may otherwise have returned stale rows.
 pub(super) fn have_stayed(replicas: &[Arc<Table>]) -> bool {
     !replicas.iter().any(|replica| replica.may_have_moved() || replica.is_remote() || replica.is_superseded())
 }

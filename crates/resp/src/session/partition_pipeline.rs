@@ -124,7 +124,7 @@ impl Session {
         (self.in_flight.forwarded < FORWARDED_MAX).then(|| self.forward(on))
     }
 
-    /// Returns `None` if the command is not simple, or is a read that this node's replica can answer by itself.
+    /// Returns `None` if the command is not simple, or is a local read that follows no collected command.
     fn join_stretch(&mut self, on: &OnPartition<'_>, is_here: bool) -> Option<Execution> {
         let OnPartition { command, args, ref slots, ref of, index } = *on;
         let is_local_read = is_here && command.has(flag::READONLY);

@@ -21,7 +21,7 @@ use crate::routing::{Caller, Routed, with_partition_name};
 use crate::script::sequence;
 use crate::session::{BATCH, Session};
 
-/// What the commands of a batch have in common.
+/// Only commands of the same kind share a batch.
 #[derive(PartialEq)]
 pub(super) enum Kind {
     /// Reads do not travel with writes, whose replies could then be lost because the message is too large.

@@ -20,7 +20,7 @@ use crate::session::{Lookups, PendingReply, TrackedCall};
 /// The internal command that precedes the commands of a batch.
 pub(crate) const BATCH: &[u8] = b"pipeline|batch";
 
-/// The sender then routes each command by itself, so no client sees this.
+/// Makes the sender route each command separately. Clients never receive this error.
 const UNFIT: Answer = Answer::error("ERR these commands cannot share a batch");
 
 /// A batch on the node that has its rows.

@@ -233,7 +233,7 @@ fn is_complete(reads: GuardedReads<'_>, pieces: &[PlannedReply]) -> bool {
 }
 
 impl PlannedReply {
-    /// The table of the command's operations, unless it only reads a key of the selected database.
+    /// The target table of a `One` or `Many` plan.
     pub(super) fn table(&self) -> Option<&Arc<Table>> {
         if let Self::One(table, _) | Self::Many(table, ..) = self { Some(table) } else { None }
     }

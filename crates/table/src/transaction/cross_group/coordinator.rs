@@ -28,7 +28,7 @@ use crate::router::row_transfer::random_number;
 
 const RENEW_EVERY: Duration = Duration::from_millis(300);
 /// How long the reply waits for this node's replicas to apply their prepared parts, which lets the caller's dirty reads
-/// see them. A read on another node waits by itself.
+/// see them. Forwarded reads wait for prepared writes on their replica.
 pub(super) const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
 /// How long the coordinator tries to find out whether an unconfirmed decision was made.
 const INQUIRE_WITHIN: Duration = Duration::from_secs(2);

@@ -95,7 +95,7 @@ pub(crate) struct PointReads {
 }
 
 impl PointReads {
-    /// Reads a key that has not been read before.
+    /// Reads a key and adds it to the read set. Call this at most once per key.
     pub(crate) async fn read(
         &mut self,
         catalog: &Catalog,
