@@ -301,9 +301,15 @@ impl Catalog {
         {
             return Err(StoreError::WriteLocked(placeholder));
         }
+        // A group keeps the former rows of a table for a while after its move.
+        let is_superseded = |table| {
+            groups.iter().any(|group| has(group, table))
+                && !directory.handles().any(|handle| handle.was_created_for(table))
+                && !directory.placeholders().any(|(_, of)| of.id == table)
+        };
         match tables.find(|table| !has(group, *table)) {
-            // The commit was prepared for a local table whose rows have since moved to the group.
-            Some(other) if self.has_left_this_node(other) => {
+            // The commit was prepared for rows that have since moved.
+            Some(other) if self.has_left_this_node(other) || is_superseded(other) => {
                 Err(StoreError::Conflict { table: other, key: None })
             }
             // Reject a table of another group here. The group itself rejects a table that was just dropped.
