@@ -28,6 +28,7 @@ async fn transactions_work_from_a_node_without_a_replica() {
     }
     concurrent_transfers_lose_nothing(near, far).await;
     a_read_only_transaction_sees_one_snapshot(near, far).await;
+    needing_further_snapshots_is_not_a_conflict(far).await;
     a_steady_writer_does_not_starve_a_transaction(far).await;
     a_search_finds_own_writes_in_one_partition_or_in_all(&nodes).await;
     stop(nodes).await;
@@ -113,6 +114,16 @@ async fn a_read_only_transaction_sees_one_snapshot(near: &Node, far: &Node) {
         tx.range(&accounts, ..).await
     });
     assert_eq!((seen.await, runs.get()), (Ok(before), 1));
+}
+
+async fn needing_further_snapshots_is_not_a_conflict(node: &Node) {
+    let own = node.open_or_create::<Account>("own").copies(on(&["n3"])).await.unwrap();
+    let (accounts, options) =
+        (open(node, "accounts").await, TransactionOptions { read_only: true, deadline_ms: 0 });
+    let seen = node.transaction_with(options, async |tx| {
+        Ok::<_, Error>((tx.read(&accounts, &9).await?, tx.read(&own, &9).await?))
+    });
+    assert_eq!(seen.await, Ok((Some((9, 9)), None)));
 }
 
 async fn a_steady_writer_does_not_starve_a_transaction(far: &Node) {

@@ -63,11 +63,11 @@ impl<'c> Retry<'c> {
         }
     }
 
-    /// Counts a conflict, and records the replicated rows of its attempt.
+    /// Counts a conflict.
     ///
     /// # Errors
     /// `Aborted` when the deadline has passed.
-    pub(super) fn record_conflict(&mut self, touched: &mut Touched) -> Result<(), TableError> {
+    pub(super) fn count_conflict(&mut self) -> Result<(), TableError> {
         let now_ms = self.catalog.store().monotonic_ms();
         self.conflicts += 1;
         let conflicts = self.conflicts;
@@ -78,20 +78,25 @@ impl<'c> Retry<'c> {
                 format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it");
             return Err(TableError::Aborted(cause));
         }
+        Ok(())
+    }
+
+    /// Records the replicated rows of a failed attempt.
+    pub(super) fn record_rows(&mut self, touched: &mut Touched) {
         let rows = touched.remote.as_mut().map(std::mem::take).unwrap_or_else(|| {
             touched.all.extend(touched.conflicted_on.clone());
             self.catalog.row_locks(&touched.all)
         });
         self.contention.record(rows);
-        Ok(())
     }
 
     /// Handles a conflict, and returns when the next attempt should start.
     ///
     /// # Errors
-    /// Same as `record_conflict`.
+    /// Same as `count_conflict`.
     pub(super) async fn conflicted(&mut self, mut touched: Touched) -> Result<(), TableError> {
-        self.record_conflict(&mut touched)?;
+        self.count_conflict()?;
+        self.record_rows(&mut touched);
         let conflicts = self.conflicts;
         if conflicts < CONFLICTS_BEFORE_QUEUEING {
             tokio::task::yield_now().await;

@@ -110,7 +110,12 @@ impl Catalog {
                 return retry.conflicted(touched).await.map(|()| begin());
             };
             loop {
-                retry.record_conflict(&mut touched)?;
+                let known = retry.contention.tables().len();
+                retry.record_rows(&mut touched);
+                // An attempt that only lacked the snapshot of a further table has not conflicted.
+                if retry.contention.tables().len() == known {
+                    retry.count_conflict()?;
+                }
                 let mut tables = retry.contention.tables();
                 tables.retain(|name| self.directory().is_transactional(name));
                 if tables.is_empty() {
