@@ -119,6 +119,17 @@ impl Router {
         self.cluster.get()?.upgrade()
     }
 
+    /// Whether this node runs in a cluster, or did before it stopped.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.cluster.get().is_some()
+    }
+
+    /// Whether this node has a replica of a group, but does not lead it.
+    #[must_use]
+    pub fn follows(&self, group: u32) -> bool {
+        self.cluster().and_then(|cluster| cluster.replica(group)).is_some_and(|replica| !replica.is_leader())
+    }
+
     /// Whether this node is standalone, or its cluster has reached a format level.
     pub(crate) fn has_level(&self, level: FormatLevel) -> bool {
         if self.level.load(Ordering::Relaxed) >= level.0 {

@@ -241,7 +241,7 @@ impl TableVersion {
     pub(crate) fn is_transactional(&self) -> bool {
         (self.is_remote() || self.id().is_shared())
             && !self.schema().is_eventual()
-            && self.router.cluster().is_some()
+            && self.router.is_connected()
     }
 }
 
