@@ -52,6 +52,7 @@ use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
 use crate::script::run::Work;
+use crate::script::sequence::is_sequence;
 use crate::users::User;
 pub(crate) use arrival::is_first_attempt;
 pub(crate) use aside::Request;
@@ -298,6 +299,10 @@ impl Session {
         (self.refused, self.proposed) = (false, false);
         if !command.takes(args.len()) {
             return self.refuse(command, error_reply::arity(command.name));
+        }
+        // Only a node may send a sequence.
+        if matches!(command.run, Run::Script(_)) && self.may_wait && is_sequence(args) {
+            return self.refuse(command, command::script::unknown_script());
         }
         if !command.subcommands.is_empty() {
             match check_subcommand(command, args) {

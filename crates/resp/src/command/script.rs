@@ -58,13 +58,16 @@ pub(crate) fn parse_script_call(host: &Host, args: Args<'_>) -> Result<ScriptCal
     let name = args.name();
     let by_digest = is("EVALSHA", name) || is("EVALSHA_RO", name);
     let known = if by_digest {
-        let missing = || Answer::failed(Failure::NoScript, "NOSCRIPT No matching script. Please use EVAL.");
-        host.scripts.find(arg(args, 1)).ok_or_else(missing)?
+        host.scripts.find(arg(args, 1)).ok_or_else(unknown_script)?
     } else {
         host.scripts.compile_and_cache(arg(args, 1), false).map_err(refused)?
     };
     let may_write = !is("EVAL_RO", name) && !is("EVALSHA_RO", name);
     Ok(ScriptCall { known, keys, may_write })
+}
+
+pub(crate) fn unknown_script() -> Answer {
+    Answer::failed(Failure::NoScript, "NOSCRIPT No matching script. Please use EVAL.")
 }
 
 /// Parses the `numkeys` argument of a script call.

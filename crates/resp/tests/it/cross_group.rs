@@ -19,6 +19,8 @@ fn transactions_span_partitions_and_groups() {
         ] {
             assert_eq!(connect(0).say(command), Reply::OK, "{command}");
         }
+        let internal = connect(0).say("EVALSHA sequence 1 a 3 EVAL return(1) 0");
+        assert!(matches!(&internal, Reply::Error(text) if text.starts_with("NOSCRIPT ")), "{internal:?}");
         clears_in_two_groups_are_one_transaction(&mut connect(0), &mut connect(0));
         for node in 0..3 {
             commands_on_large_collections_see_earlier_writes(&mut connect(node));
