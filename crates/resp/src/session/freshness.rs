@@ -20,6 +20,11 @@ pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + S
 /// table has not moved.
 type Source = (Option<u32>, bool);
 
+#[inline]
+fn source_of(table: &Table) -> Source {
+    (table.id().slot(), table.may_have_moved())
+}
+
 /// The check for a name that has no table on this node, and therefore no group.
 const TABLE_NAMES: Source = (None, true);
 
@@ -50,6 +55,10 @@ impl Freshness {
     pub(super) fn forget_table_names(&mut self) {
         self.prepared_until.clear();
         self.finished.retain(|(source, result)| *source != TABLE_NAMES || result.is_err());
+    }
+
+    pub(super) fn has_checked(&self, table: &Table) -> bool {
+        self.finished.iter().any(|(checked, _)| *checked == source_of(table))
     }
 
     /// The reply for a command whose check has failed; `None` if the check at `index` has passed.
@@ -88,7 +97,7 @@ impl Session {
         if self.allows_stale_reads {
             return None;
         }
-        let (source, finished) = ((table.id().slot(), table.may_have_moved()), &mut self.freshness.finished);
+        let (source, finished) = (source_of(table), &mut self.freshness.finished);
         let index = match finished.iter().position(|(checked, _)| *checked == source) {
             Some(index) => index,
             None => match table.catch_up() {
@@ -119,8 +128,8 @@ impl Session {
         if behind.is_some() || !table.has_prepared_writes() || self.allows_stale_reads {
             return behind;
         }
-        let source = (table.id().slot(), table.may_have_moved());
-        let until = *self.freshness.prepared_until.entry(source).or_insert_with(|| table.last_prepared());
+        let until =
+            *self.freshness.prepared_until.entry(source_of(table)).or_insert_with(|| table.last_prepared());
         let writers = table.writers_of(&keys(), until)?;
         self.freshness.lock_wait = Some(Ok(()));
         Some(Execution::Behind(writers))

@@ -81,7 +81,7 @@ impl Session {
         if let Some(redirection) = replica.is_none().then(|| self.redirection(on)).flatten() {
             return Execution::Done(redirection);
         }
-        if let Some(execution) = self.is_followed.then(|| self.join_stretch(on, replica.is_some())).flatten()
+        if let Some(execution) = self.is_followed.then(|| self.join_stretch(on, replica.as_deref())).flatten()
         {
             self.proposed = true;
             return execution;
@@ -103,7 +103,7 @@ impl Session {
         {
             return None;
         }
-        if let Some(execution) = self.join_stretch(on, replica.is_some()) {
+        if let Some(execution) = self.join_stretch(on, replica.as_deref()) {
             return Some(execution);
         }
         if self.in_flight.has_collected(&on.slots)
@@ -124,14 +124,23 @@ impl Session {
         (self.in_flight.forwarded < FORWARDED_MAX).then(|| self.forward(on))
     }
 
-    /// Returns `None` if the command is not simple, or is a local read that follows no collected command.
-    fn join_stretch(&mut self, on: &OnPartition<'_>, is_here: bool) -> Option<Execution> {
+    /// Whether a read on this node's replica would hold up the later commands, which may need other groups.
+    fn would_stall(&self, on: &OnPartition<'_>, replica: &Table) -> bool {
+        let catalog = &self.host.catalog;
+        !self.speaks_cluster
+            && !self.freshness.has_checked(replica)
+            && catalog.directory().group_of(on.name()).is_some_and(|group| catalog.router().follows(group))
+    }
+
+    /// Returns `None` if the command is not simple, or is a local read that can run at once.
+    fn join_stretch(&mut self, on: &OnPartition<'_>, replica: Option<&Table>) -> Option<Execution> {
         let OnPartition { command, args, ref slots, ref of, index } = *on;
-        let is_local_read = is_here && command.has(flag::READONLY);
+        let must_wait = |replica| self.in_flight.has_collected(slots) || self.would_stall(on, replica);
+        let local_read = replica.filter(|_| command.has(flag::READONLY));
         let may_join = of.partition_layout.consistency == Consistency::Strong
-            && (!is_local_read || !self.allows_stale_reads && self.in_flight.has_collected(slots))
+            && local_read.is_none_or(|replica| !self.allows_stale_reads && must_wait(replica))
             && !self.in_flight.stretch.as_ref().is_some_and(Stretch::is_full)
-            && is_simple(&self.host, self.number, (command, args), is_here);
+            && is_simple(&self.host, self.number, (command, args), replica.is_some());
         let group = may_join.then(|| self.host.catalog.directory().group_of(on.name()))??;
         self.in_flight.add_table_of(command, args);
         if self.in_flight.stretch.is_none() {
