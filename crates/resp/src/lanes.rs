@@ -17,7 +17,7 @@ use crate::protocol::Args;
 use crate::routing::Slots;
 
 /// A database's number and a hash slot.
-type Place = (usize, u16);
+pub(crate) type Place = (usize, u16);
 
 /// The hash slots that a command names in one database.
 #[derive(Clone, Debug)]
@@ -33,6 +33,16 @@ impl Footprint {
             command.key_indexes(args).map(|index| mnemon_table::slot(arg(args, index))).collect();
         slots.dedup();
         (!slots.is_empty()).then_some(Self { database, slots })
+    }
+
+    /// The footprint of both commands, unless their databases differ.
+    pub(crate) fn join(mut self, other: Self) -> Option<Self> {
+        self.slots.extend(other.slots);
+        Some(self).filter(|joined| joined.database == other.database)
+    }
+
+    pub(crate) fn database(&self) -> usize {
+        self.database
     }
 
     pub(crate) fn overlaps(&self, other: &Self) -> bool {

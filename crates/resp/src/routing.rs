@@ -100,13 +100,10 @@ impl Routed {
         let attempt = host.outbox.send(&self.caller, &address, kind, &[args]);
         Box::pin(async move {
             let mut attempt = attempt.await;
-            if let Some(first) = &mut attempt
-                && let Some((message, position)) = first.lost.take()
-            {
-                let call =
-                    CommandCall::new(self.caller.clone(), address.to.clone(), vec![self.args.clone()], false);
-                let recovering = Box::pin(async move { call.recover_reply(&message, position).await });
-                first.reply = recovering.await.or(first.reply.take());
+            if let Some(first) = attempt.as_mut().filter(|first| first.lost.is_some()) {
+                let (caller, commands) = (self.caller.clone(), vec![self.args.clone()]);
+                let call = Box::new(CommandCall::new(caller, address.to.clone(), commands, false));
+                first.recover_reply(&call).await;
             }
             match attempt {
                 // The partition has moved to another group during the attempt.

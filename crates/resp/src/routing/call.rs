@@ -66,7 +66,13 @@ impl CommandCall {
         !self.only_reads && commands.iter().all(|args| find(args.as_args().name()).is_some_and(can_track))
     }
 
-    async fn send(&self, peer: &Peer, address: &Address, tracked: Option<&TrackedMessage>) -> Option<Answer> {
+    /// Makes one attempt on another node. Returns `None` if that node has not run the call.
+    pub(super) async fn send(
+        &self,
+        peer: &Peer,
+        address: &Address,
+        tracked: Option<&TrackedMessage>,
+    ) -> Option<Answer> {
         let commands: Vec<_> = self.commands.iter().map(ArgsBuf::as_args).collect();
         let mut request = Vec::new();
         // Headers have the same format level as receipts.

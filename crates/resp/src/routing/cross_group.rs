@@ -4,6 +4,7 @@
 //! conflict, the rows are locked and the commands run again.
 
 mod batch;
+pub(super) mod forwarding;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 
 use super::{Caller, RoutedTransaction, Tokens, tables_to_reach, watched_key};
 use crate::answer::Answer;
-use crate::command::{Command, Context, Family, Run, flag};
+use crate::command::{Command, Context, Family, Run, Splitting, flag};
 use crate::lanes::Footprint;
 use crate::protocol::{Args, Reply};
 use crate::script::cross_group_rows::{CrossGroupRows, Interruption, WHOLE_TABLE, WantedRows};
@@ -29,6 +30,10 @@ use crate::session::{PendingReply, ScriptContext};
 
 /// The number of commands above which a transaction runs on a blocking thread.
 const MAX_INLINE_COMMANDS: usize = 256;
+/// The most commands in a transaction that shares its commit with others.
+const MAX_BATCHED_COMMANDS: usize = 16;
+/// How long the attempts of forwarded transactions are repeated. The table of their receipts may have moved.
+const RETRY_FORWARDED_FOR: Duration = Duration::from_secs(1);
 
 /// The reply to each command, or the reply for a transaction that has failed as a whole.
 type Replies = Result<Vec<Answer>, Answer>;
@@ -52,17 +57,18 @@ pub(crate) fn needs_two_phase_commit(
 
 /// Runs one command or script as a transaction over several groups. Scripts and pops on the same keys share one.
 pub(crate) fn run_across_groups(caller: Caller, command: &'static Command, args: Args<'_>) -> PendingReply {
-    let is_batched = !command.has(flag::READONLY)
-        && (command.run.has_steps() || matches!(command.family, Family::List | Family::SortedSet));
-    let (host, database) = (caller.host.clone(), caller.database);
-    let footprint = Footprint::of(command, args, database).filter(|_| is_batched);
-    let commands = vec![(command, args.to_buf(), database)];
-    let transaction = Arc::new(RoutedTransaction { caller, watches: Tokens::new(), commands });
+    let commands = vec![(command, args.to_buf(), caller.database)];
+    let transaction =
+        Arc::new(RoutedTransaction { commands, ..RoutedTransaction::new(caller, Tokens::new()) });
+    let is_pop = matches!(command.family, Family::List | Family::SortedSet);
     Box::pin(async move {
-        match footprint {
-            Some(footprint) => host.cross_group_lanes.run(transaction, footprint, batch::drive).await,
-            None => batch::only_reply(transaction.commit_alone().await),
-        }
+        let replies = match transaction.footprint() {
+            // A blocked client needs the type of a pop's error, which forwarding would lose.
+            Some(footprint) if is_pop => transaction.commit_in_lane(footprint).await,
+            Some(footprint) if command.run.has_steps() => transaction.commit_with_rivals(footprint).await,
+            _ => transaction.commit_alone().await,
+        };
+        replies.map_or_else(|refusal| refusal, |mut answers| answers.pop().unwrap_or(Answer::NULL))
     })
 }
 
@@ -90,7 +96,7 @@ type Blamed<T> = (Option<usize>, T);
 /// `footprint` have recently conflicted, the rows that the commands name are locked at once.
 ///
 /// # Errors
-/// The reply to a failure, or `None` for a script that has run for longer than `within`.
+/// The reply to a failure, or `None` if the transactions must run alone, as a script that has run for longer than `within`.
 async fn commit_together(
     all: Arc<[Arc<RoutedTransaction>]>,
     footprint: Option<&Footprint>,
@@ -110,19 +116,28 @@ async fn commit_together(
     if footprint.is_some_and(|footprint| batches.is_contended(footprint)) {
         lock_named_rows(&all, &mut contention).await;
     }
+    let mut has_conflicted = false;
     loop {
-        let cause = match attempt(&all, &watched, &mut contention, (on_thread, within)).await {
+        let attempted = attempt(&all, &watched, &mut contention, (on_thread, within)).await;
+        has_conflicted |= matches!(attempted, Err((_, Interruption::Failed(TableError::Conflict))));
+        // The wait for locks may outlast the memory of a conflict, so the last attempt renews it.
+        footprint.filter(|_| has_conflicted).inspect(|keys| batches.record_conflict(keys));
+        let cause = match attempted {
             Ok(answers) => return Ok(answers),
             Err((culprit, Interruption::Refused(answer))) => return Err((culprit, Some(answer))),
             Err((_, Interruption::Failed(cause))) => cause,
-            Err((culprit, Interruption::TooSlow)) => return Err((culprit, None)),
+            Err((culprit, Interruption::TooLarge)) => return Err((culprit, None)),
             Err((_, Interruption::NeedsThread)) => {
                 on_thread = true;
                 continue;
             }
         };
-        footprint.filter(|_| cause == TableError::Conflict).inspect(|keys| batches.record_conflict(keys));
         let since = *first_failure.get_or_insert_with(Instant::now);
+        if since.elapsed() > RETRY_FORWARDED_FOR
+            && all.iter().any(|transaction| transaction.tracked.is_some())
+        {
+            return Err((None, None));
+        }
         contention
             .await_retry(catalog, cause, since)
             .await
@@ -162,7 +177,9 @@ async fn attempt(
         Ok(()) => execute(all, rows, within),
     };
     let committed = async {
-        let (answers, messages): (_, Vec<Messages>) = result?.into_iter().unzip();
+        let mut executed = result?;
+        forwarding::add_receipts(all, &mut executed, &mut rows.attempt)?;
+        let (answers, messages): (_, Vec<Messages>) = executed.into_iter().unzip();
         rows.attempt.commit(watched, contention).await.map_err(failed)?;
         messages.into_iter().for_each(|messages| messages.publish(host));
         Ok(answers)
@@ -210,7 +227,39 @@ fn execute(
 impl RoutedTransaction {
     /// Like [`run`](Self::run), for commands on any strong replicated tables.
     pub(crate) fn run_across_groups(self) -> Pin<Box<dyn Future<Output = Replies> + Send>> {
-        Box::pin(Arc::new(self).commit_alone())
+        let this = Arc::new(self);
+        match this.footprint() {
+            Some(footprint) => Box::pin(this.commit_with_rivals(footprint)),
+            None => Box::pin(this.commit_alone()),
+        }
+    }
+
+    /// The keys of a short transaction that writes to one database, and can therefore join a lane.
+    fn footprint(&self) -> Option<Footprint> {
+        let is_short = self.watches.is_empty() && self.commands.len() <= MAX_BATCHED_COMMANDS;
+        let may_write = self.commands.iter().any(|(command, ..)| !command.has(flag::READONLY));
+        let mut each = self.commands.iter().map(|(command, args, database)| {
+            let is_by_keys = command.family != Family::Table && command.splitting != Splitting::Transfer;
+            Footprint::of(command, args.as_args(), *database).filter(|_| is_by_keys)
+        });
+        let first = each.next().filter(|_| is_short && may_write)??;
+        each.try_fold(first, |all, one| all.join(one?))
+    }
+
+    /// Joins the lane of the node on which the writers of contended keys meet, or else this node's.
+    async fn commit_with_rivals(self: Arc<Self>, footprint: Footprint) -> Replies {
+        match forwarding::forward(&self, &footprint).await {
+            Some(replies) => replies,
+            None => self.commit_in_lane(footprint).await,
+        }
+    }
+
+    async fn commit_in_lane(self: Arc<Self>, footprint: Footprint) -> Replies {
+        let host = self.caller.host.clone();
+        match host.cross_group_lanes.run(self, footprint, batch::drive).await {
+            Answer::All(answers) => Ok(answers),
+            refusal => Err(refusal),
+        }
     }
 
     async fn commit_alone(self: Arc<Self>) -> Replies {
@@ -262,7 +311,7 @@ impl RoutedTransaction {
             }
         });
         let (answers, mut rows) = (answers.collect::<Replies>(), workspace.take_rows());
-        let too_slow = workspace.is_too_slow.then_some(Interruption::TooSlow);
+        let too_slow = workspace.is_too_slow.then_some(Interruption::TooLarge);
         let result =
             rows.interruption.take().or(too_slow).map_or(answers.map_err(Interruption::Refused), Err);
         (rows, result.map(|answers| (answers, workspace.take_messages())))

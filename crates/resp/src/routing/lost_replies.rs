@@ -9,6 +9,7 @@ use mnemon_table::cross_group::TrackedMessage;
 use mnemon_table::router::Rejected;
 
 use super::call::CommandCall;
+use super::outbox::FirstAttempt;
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run};
@@ -46,6 +47,17 @@ impl CommandCall {
         let rebuilt = router.until_deadline(message.sent_at(), router.call(call)).await.and_then(Result::ok);
         let reply = rebuilt.and_then(|(_, answer)| unwrapped(answer));
         Some(reply.unwrap_or_else(|| Answer::failed(Failure::Unknown, REPLY_IS_LOST)))
+    }
+}
+
+impl FirstAttempt {
+    /// Replaces a lost reply with that of the call's receipt, if its outcome can be determined.
+    pub(super) async fn recover_reply(&mut self, call: &CommandCall) {
+        if let Some((message, position)) = self.lost.take()
+            && let Some(reply) = Box::pin(call.recover_reply(&message, position)).await
+        {
+            self.reply = Some(reply);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use mnemon_table::router::{Outcome, Protocol, Rejected};
 use mnemon_table::{LocalTable, Table, TableError};
 
 use super::call::CommandCall;
+use super::cross_group::forwarding;
 use super::outbox::CALLS_MAX;
 use super::{delegation, lost_replies, queries, tables_to_reach, wire};
 use crate::answer::Answer;
@@ -185,12 +186,14 @@ fn needs_sync(table: &Table) -> bool {
 /// Rejects a read whose rows left this node while it ran, because its result may be stale. If only the replica has
 /// left, a rejection says so, and the sender tries another replica instead of waiting for the end of a move.
 fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
-    if matches!(answer.outcome(), Outcome::Rejected(Rejected::Locked))
+    let is_stale = call.only_reads && (table.is_remote() || table.is_superseded());
+    let answer = if is_stale { moved(call) } else { answer };
+    if answer.outcome() == Outcome::Rejected(Rejected::Locked)
         && let Err(cause @ TableError::NoCopy { .. }) = table.local()
     {
         return Answer::refused(&cause);
     }
-    if call.only_reads && (table.is_remote() || table.is_superseded()) { moved(call) } else { answer }
+    answer
 }
 
 /// Runs the commands of a call, but only starts the last one.
@@ -210,6 +213,9 @@ async fn start(
         let args = args.as_args();
         if args.name() == delegation::DELEGATED {
             return Either::Right(Box::pin(delegation::serve(call.caller.clone(), args.to_buf())));
+        }
+        if args.name() == forwarding::COORDINATE {
+            return Either::Right(Box::pin(forwarding::serve(call, tracked)));
         }
         if args.name() == lost_replies::REBUILD {
             return done(Box::pin(lost_replies::serve(call, table, session.database())).await);

@@ -24,6 +24,7 @@ use crate::failure::is_cross_group;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};
 use crate::script::cross_group_rows::WHOLE_TABLE;
+use crate::session::TrackedCall;
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT a transaction cannot use a partition together with other rows on the Redis Cluster port, or if a table \
@@ -180,11 +181,13 @@ pub(crate) struct RoutedTransaction {
     pub(super) watches: Tokens,
     /// Each command with the database that is selected for it.
     pub(super) commands: Vec<(&'static Command, ArgsBuf, usize)>,
+    /// Set if this node coordinates the transaction for another.
+    pub(super) tracked: Option<TrackedCall>,
 }
 
 impl RoutedTransaction {
     pub(crate) fn new(caller: Caller, watches: Tokens) -> Self {
-        Self { caller, watches, commands: Vec::new() }
+        Self { caller, watches, commands: Vec::new(), tracked: None }
     }
 
     pub(crate) fn push(&mut self, command: &'static Command, args: Args<'_>, database: usize) {

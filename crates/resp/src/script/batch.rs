@@ -21,7 +21,7 @@ use super::run::{ATTEMPTS, Attempt, MAX_INLINE_RUN_TIME, MAX_RUN_TIME, Run};
 use super::workspace::{Messages, Workspace};
 use crate::answer::Answer;
 use crate::host::Host;
-use crate::lanes::{Footprint, Lane, Lanes, Queued};
+use crate::lanes::{Footprint, Lane, Lanes, Place, Queued};
 use crate::protocol::ArgsBuf;
 use crate::session::{PendingReply, too_many_conflicts};
 
@@ -45,7 +45,7 @@ pub(crate) struct Job {
 pub(crate) struct Batches {
     lanes: Lanes<Job>,
     /// The time since boot of the last conflict on each database and slot.
-    conflicts: Mutex<BTreeMap<(usize, u16), Duration>>,
+    conflicts: Mutex<BTreeMap<Place, Duration>>,
 }
 
 impl Batches {
@@ -56,13 +56,22 @@ impl Batches {
 
     /// Whether a batch on these keys has recently lost to another writer.
     pub(crate) fn is_contended(&self, footprint: &Footprint) -> bool {
+        self.contended_place(footprint).is_some()
+    }
+
+    pub(crate) fn contended_place(&self, footprint: &Footprint) -> Option<Place> {
         let conflicts = self.conflicts.lock();
-        let mut times = footprint.places().filter_map(|place| conflicts.get(&place));
-        times.any(|time| since_boot() < *time + CONTENDED_FOR)
+        footprint
+            .places()
+            .find(|place| conflicts.get(place).is_some_and(|time| since_boot() < *time + CONTENDED_FOR))
     }
 
     pub(crate) fn record_conflict(&self, footprint: &Footprint) {
-        self.conflicts.lock().extend(footprint.places().take(1).map(|place| (place, since_boot())));
+        footprint.places().take(1).for_each(|place| self.record_conflict_at(place));
+    }
+
+    pub(crate) fn record_conflict_at(&self, place: Place) {
+        self.conflicts.lock().insert(place, since_boot());
     }
 }
 

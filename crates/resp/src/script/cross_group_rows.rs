@@ -27,8 +27,8 @@ pub(crate) enum Interruption {
     Refused(Answer),
     /// A command has to wait for another node, which it may not do on this thread.
     NeedsThread,
-    /// A script has exceeded the time that it has in a batch.
-    TooSlow,
+    /// A script has exceeded the time that it has in a batch, or its reply does not fit in a receipt.
+    TooLarge,
 }
 
 impl From<TableError> for Interruption {

@@ -38,7 +38,7 @@ const TOO_LARGE: Answer =
 /// Maximum total bytes that the commands may write. The writes are buffered until the commit.
 const MAX_WRITE_BYTES: usize = 1 << 30;
 /// The maximum size of a script's reply in the log.
-const STORED_REPLY_BYTES: usize = 64 << 10;
+pub(crate) const STORED_REPLY_BYTES: usize = 64 << 10;
 /// Likewise for a command such as a pop, whose reply may be the only copy of an element.
 const STORED_ELEMENT_BYTES: usize = 64 << 20;
 
@@ -477,6 +477,10 @@ impl<'h> Workspace<'h> {
 pub(crate) struct Messages(Vec<(Kind, Vec<u8>, Vec<u8>)>);
 
 impl Messages {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn publish(self, host: &Host) {
         for (kind, channel, text) in self.0 {
             host.channels().publish(kind, &channel, &text);

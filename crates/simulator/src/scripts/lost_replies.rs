@@ -19,8 +19,8 @@ const PLACEMENTS: [&str; 3] =
     ["COPIES n2,n3 STORAGE disc", "PARTITIONS 6 COPIES 2 STORAGE disc", "PARTITIONS 6 COPIES 2 STORAGE ram"];
 
 /// The commands that a client repeats, each with its reply. `#` counts the repetitions, `@` and `&` are the client's
-/// hash tags, and semicolons separate the commands of a transaction.
-const CYCLES: [&[(&str, &str)]; 9] = [
+/// hash tags. Semicolons separate the commands of a transaction, and bars those of a pipeline.
+const CYCLES: [&[(&str, &str)]; 13] = [
     &[("INCR @n", "#")],
     &[("MSETNX @a # @b #", "1"), ("GETDEL @a", "#"), ("DEL @a @b", "1")],
     &[("RPUSH @q #", "1"), ("LMOVE @q @r LEFT LEFT", "#"), ("BLPOP @q @r 0", "@r #")],
@@ -30,6 +30,11 @@ const CYCLES: [&[(&str, &str)]; 9] = [
     &[("INCR @m;EVAL return(redis.call('INCR',KEYS[1])) 1 @n", "# #")],
     &[("EVAL return{redis.call('INCR',KEYS[1]),redis.call('INCR',ARGV[1])} 1 @n &n", "# #")],
     &[("INCR @n;INCR &n", "# #")],
+    &[("INCR @n|RPUSH @q #|INCR &n", "# # #")],
+    // The conflicts on this key send the next two to a coordinator on another node.
+    &[("SET hot #", "OK")],
+    &[("EVAL return{redis.call('EXISTS',KEYS[1])*0,redis.call('INCR',KEYS[2])} 3 hot @n &n", "0 #")],
+    &[("SETNX hot 0;INCR @n;INCR &n", "0 # #")],
 ];
 /// The number of clients for each cycle and database.
 const CLIENTS: usize = 3;
@@ -45,6 +50,8 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     retry(cluster, "T.PLACE db1 COPIES all").await;
     for (database, placement) in (1..).zip(PLACEMENTS) {
         retry(cluster, &format!("T.PLACE db{database} {placement}")).await;
+        let mut client = Client::new(cluster, OBSERVER, Some(&database.to_string()));
+        client.call("SET hot 0").await.expect("the cluster is healthy");
     }
     if cluster.scenario.settings.start_on_old_version {
         return check_without_receipts(cluster).await;
@@ -135,6 +142,10 @@ async fn repeat(mut client: Client, cycle: &[(&str, &str)], tag: String, is_over
 }
 
 async fn send(client: &mut Client, command: &str) -> Result<Reply, Failure> {
+    if command.contains('|') {
+        let replies = client.pipeline(&Vec::from_iter(command.split('|').map(str::to_owned))).await;
+        return replies.into_iter().collect::<Result<_, _>>().map(Reply::Array);
+    }
     if !command.contains(';') {
         return client.call(command).await;
     }

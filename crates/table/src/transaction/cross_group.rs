@@ -17,6 +17,7 @@ mod unique_partition;
 mod validation;
 
 pub use attempt::{CrossGroupAttempt, Effects};
+pub use call::catch_up_with;
 pub use contention::Contention;
 pub(crate) use contention::RowLock;
 pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};

@@ -123,9 +123,7 @@ async fn send(call: &CommandCall, address: &Address) -> Option<FirstAttempt> {
     let kind = CallKind::new(call.only_reads, call.can_be_tracked());
     let commands = Vec::from_iter(call.commands.iter().map(ArgsBuf::as_args));
     let mut first = call.caller.host.outbox.send(&call.caller, address, kind, &commands).await?;
-    if let Some((message, position)) = first.lost.take() {
-        first.reply = Box::pin(call.recover_reply(&message, position)).await.or(first.reply);
-    }
+    first.recover_reply(call).await;
     Some(first)
 }
 

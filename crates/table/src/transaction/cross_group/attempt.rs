@@ -46,6 +46,7 @@ pub struct CrossGroupAttempt {
     ops: Vec<TableOp<'static>>,
     /// The unique values that the commit has claimed.
     value_locks: Vec<RowLock>,
+    receipts: Vec<Check<'static>>,
 }
 
 /// A table as it was when the attempt first used it.
@@ -84,7 +85,7 @@ impl CrossGroupAttempt {
     pub async fn begin(catalog: Arc<Catalog>, contention: &Contention) -> Result<Self, TableError> {
         catalog.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
         let now_ms = catalog.groups().main("")?.store().now_ms();
-        let (tables, pieces, overlay, ops, value_locks) = Default::default();
+        let (tables, pieces, overlay, ops, value_locks, receipts) = Default::default();
         Ok(Self {
             catalog,
             now_ms,
@@ -94,6 +95,7 @@ impl CrossGroupAttempt {
             overlay,
             ops,
             value_locks,
+            receipts,
         })
     }
 
@@ -367,6 +369,23 @@ impl CrossGroupAttempt {
         contention.record(rows.map(|(key, row)| RowLock::new(row.to.clone(), Some(key))).chain(whole));
     }
 
+    /// Whether the commit may change any row.
+    #[must_use]
+    pub fn has_writes(&self) -> bool {
+        !self.ops.is_empty() || self.tables.keys().any(|table| self.overlay.is_cleared(*table))
+    }
+
+    /// The groups whose rows the attempt has used.
+    #[must_use]
+    pub fn groups(&self) -> BTreeSet<u32> {
+        self.pieces.values().filter_map(|piece| self.catalog.router.group_of_id(piece.table)).collect()
+    }
+
+    /// Adds a [`Check::Request`] to the commit. All must be for one group, which then decides it.
+    pub fn leave_receipt(&mut self, check: Check<'static>) {
+        self.receipts.push(check);
+    }
+
     /// Applies the writes if the rows that were read, and the watched keys, are unchanged.
     ///
     /// # Errors
@@ -399,10 +418,12 @@ impl CrossGroupAttempt {
             return Box::pin(std::future::ready(Err(TableError::ReadOnly(to.table().to_owned()))));
         }
         match contention.take_locks() {
-            None if ops.is_empty() => reads.validate(&self.catalog),
+            None if ops.is_empty() && self.receipts.is_empty() => reads.validate(&self.catalog),
             locks => {
                 let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog.clone()));
-                let mut commit = Commit { checks: reads.checks, ops, ..Commit::default() };
+                let mut checks: Vec<Check<'f>> = std::mem::take(&mut self.receipts);
+                checks.append(&mut reads.checks);
+                let mut commit = Commit { checks, ops, ..Commit::default() };
                 let tables = Vec::from_iter(self.tables.values().map(|used| used.handle.clone()));
                 let value_locks = &mut self.value_locks;
                 Box::pin(async move {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, TryFutureExt as _, select_ok};
+use futures_util::future::{BoxFuture, TryFutureExt as _, join_all, select_ok};
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::{Claim, Step, TransactionId};
 use mnemon_store::{Group, StoreError};
@@ -135,6 +135,12 @@ impl Catalog {
             cause => self.explain(cause),
         }
     }
+}
+
+/// Waits until this node's replicas of these groups have caught up, or have failed to.
+pub async fn catch_up_with(catalog: &Catalog, groups: impl IntoIterator<Item = u32>) {
+    let replicas = Vec::from_iter(groups.into_iter().filter_map(|group| usable_replica(catalog, group)));
+    join_all(replicas.iter().map(|replica| replica.read())).await;
 }
 
 /// This node's replica of a group, unless it is being removed. It would then never learn the result of a step.

@@ -79,12 +79,14 @@ pub(crate) struct Coordinator {
     renewal: Option<JoinHandle<()>>,
     /// The primary, if its replica on this node must report the results of the operations.
     own_primary: Option<u32>,
+    /// The table in whose group other nodes look for the receipts of the commit.
+    receipts_in: Option<TableId>,
 }
 
 impl Coordinator {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
         let id = catalog.router.coordinators.next_id();
-        Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None }
+        Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None, receipts_in: None }
     }
 
     /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
@@ -149,7 +151,9 @@ impl Coordinator {
         Box::pin(self.start(commit))
     }
 
-    fn start(self, commit: Commit<'_>) -> impl Future<Output = Result<Applied, TableError>> + use<> {
+    fn start(mut self, commit: Commit<'_>) -> impl Future<Output = Result<Applied, TableError>> + use<> {
+        let request = commit.checks.iter().find(|check| matches!(check, Check::Request { .. }));
+        self.receipts_in = request.map(Check::table);
         let (reply, result) = oneshot::channel();
         match self.catalog.split_by_group(commit) {
             Ok(parts) => drop(tokio::spawn(self.run(parts, reply))),
@@ -178,6 +182,10 @@ impl Coordinator {
         else {
             return drop(reply.send(Ok(Applied::default())));
         };
+        // Only a decision leaves receipts.
+        if let Some(table) = self.receipts_in.filter(|table| !table.is_in(primary.0)) {
+            return drop(reply.send(Err(catalog.explain(StoreError::CrossGroup(table)))));
+        }
         if parts.is_empty() {
             return drop(reply.send(self.decide(primary, Groups::new()).await));
         }
@@ -202,32 +210,37 @@ impl Coordinator {
             Err(cause) => Err(before_decision(cause)),
         };
         self.groups.lock().retain(|group| !prepared.contains(group));
+        // The senders of forwarded requests may have replicas of any group.
+        let awaits_all = self.receipts_in.is_some();
         drop(self);
         if matches!(result, Err(TableError::OutcomeUnknown(_))) {
             return drop(reply.send(result));
         }
         let is_committed = result.is_ok();
         let resolve = |groups: Groups| catalog.broadcast(groups, Step::Resolve { id, is_committed });
-        let (here, elsewhere) =
-            prepared.into_iter().partition(|group| usable_replica(&catalog, *group).is_some());
+        let (awaited, others) =
+            prepared.into_iter().partition(|group| awaits_all || usable_replica(&catalog, *group).is_some());
         let replying = async {
-            let mut resolving = std::pin::pin!(resolve(here));
+            let mut resolving = std::pin::pin!(resolve(awaited));
             let resolved = timeout(RESOLVE_WITHIN, &mut resolving).await;
             drop(reply.send(result));
             if let Ok(is_resolved) = resolved { is_resolved } else { resolving.await }
         };
-        let is_resolved = join(resolve(elsewhere), replying).await == (true, true);
+        let is_resolved = join(resolve(others), replying).await == (true, true);
         drop(running);
         if is_resolved && is_committed {
             drop(catalog.step(decider, Step::Forget(id)).await);
         }
     }
 
-    /// The group that is least likely to lose the decision and, among equals, one with a replica on this node.
+    /// The group that is least likely to lose the decision. Among equals, it prefers that of the receipts, and then one
+    /// with a replica on this node.
     fn choose_primary(&self, parts: &BTreeMap<u32, ByteBuf>) -> Option<u32> {
         let cluster = self.catalog.router.cluster().filter(|_| parts.len() > 1);
-        let rank =
-            |group: &u32| cluster.as_ref().map(|of| (of.redundancy(*group), of.replica(*group).is_some()));
+        let rank = |&group: &u32| {
+            let has_receipts = self.receipts_in.is_some_and(|table| table.is_in(group));
+            cluster.as_ref().map(|of| (of.redundancy(group), has_receipts, of.replica(group).is_some()))
+        };
         self.own_primary.or_else(|| parts.keys().copied().max_by_key(rank))
     }
 

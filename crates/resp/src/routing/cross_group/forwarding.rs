@@ -1,0 +1,127 @@
+//! Sends contended transactions over several groups to one coordinator, on which they share commits instead of locking
+//! each other out.
+//!
+//! The coordinator is the first replica of the lowest group among a transaction's keys. That group decides the commit, so
+//! its [receipts](mnemon_store::receipts) settle a lost reply. A transaction that was not applied runs on its client's node.
+
+use std::sync::Arc;
+
+use mnemon_table::cross_group::{CrossGroupAttempt, catch_up_with};
+use mnemon_table::router::{Address, Outcome};
+
+use super::{Blamed, Executed, Replies};
+use crate::answer::Answer;
+use crate::command::find;
+use crate::failure::Failure;
+use crate::lanes::Footprint;
+use crate::operator::decoded;
+use crate::protocol::{ArgsBuf, Reply};
+use crate::routing::call::CommandCall;
+use crate::routing::transaction::elements;
+use crate::routing::{Caller, RoutedTransaction, Tokens, with_script_source};
+use crate::script::cross_group_rows::Interruption;
+use crate::script::workspace::STORED_REPLY_BYTES;
+use crate::session::TrackedCall;
+
+/// The internal command that precedes those of a transaction. The reply is an array with the numbers of the groups that
+/// were used, followed by the reply to each command.
+pub(in crate::routing) const COORDINATE: &[u8] = b"transaction|coordinate";
+/// The reply if the sender must run the transaction itself.
+pub(super) const NOT_RUN: Answer = Answer::NULL;
+/// A larger transaction is not forwarded.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+
+/// Runs a transaction on its coordinator, if its keys are contended. Returns `None` if it has had no effect.
+pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footprint) -> Option<Replies> {
+    let (host, commands) = (&transaction.caller.host, &transaction.commands);
+    let bytes: usize = commands.iter().map(|(_, args, _)| args.as_args().extent()).sum();
+    let may_forward = host.catalog.has_batches() && bytes <= REQUEST_BYTES_MAX;
+    let contended = host.batches.contended_place(footprint).filter(|_| may_forward)?;
+    let caller = Caller { database: footprint.database(), ..transaction.caller.clone() };
+    let mut answer = send(&caller, footprint, commands.iter().map(|(_, args, _)| args.clone())).await?;
+    if matches!(answer, Answer::Failed(Failure::NoScript, _)) {
+        let sources =
+            commands.iter().map(|(command, args, _)| with_script_source(host, command, args.as_args()).1);
+        answer = send(&caller, footprint, Vec::from_iter(sources)).await?;
+    }
+    if answer.outcome() == Outcome::Unknown {
+        return Some(Err(answer));
+    }
+    let mut answers = elements(&answer, &caller)?.into_iter();
+    // This node sees no conflicts while it forwards.
+    host.batches.record_conflict_at(contended);
+    if let Some(Reply::Array(groups)) = answers.next().as_ref().map(decoded) {
+        let number = |group| if let Reply::Int(group) = group { u32::try_from(group).ok() } else { None };
+        // Dirty reads on this node must see the writes that were made through it.
+        catch_up_with(&host.catalog, Vec::from_iter(groups.into_iter().filter_map(number))).await;
+    }
+    Some(Ok(answers.collect()))
+}
+
+/// Returns `None` if this node is the coordinator, or if the commands have not reached another.
+async fn send(
+    caller: &Caller,
+    footprint: &Footprint,
+    commands: impl IntoIterator<Item = ArgsBuf>,
+) -> Option<Answer> {
+    let catalog = &caller.host.catalog;
+    let address = lowest_partition(caller, footprint)?;
+    let (peer, message) =
+        (catalog.router().first_peer(address.group)?, catalog.track_message(address.group)?);
+    let commands = [ArgsBuf::from_iter([COORDINATE])].into_iter().chain(commands).collect();
+    let call = CommandCall::new(caller.clone(), address.to.clone(), commands, false);
+    call.send(&peer, &address, Some(&message)).await
+}
+
+/// A partition of the keys in the group with the lowest number. Transactions with similar keys agree on that group.
+fn lowest_partition(caller: &Caller, footprint: &Footprint) -> Option<Address> {
+    let of = caller.host.catalog.partitioned(caller.database)?;
+    let directory = caller.host.catalog.directory();
+    let destinations = footprint.places().map(|(_, slot)| of.destination(of.of_slot(slot)));
+    let addresses = destinations.filter_map(|to| Some(Address { group: directory.raft_group(&to)?, to }));
+    addresses.min_by_key(|address| address.group)
+}
+
+/// Runs a call that starts with [`COORDINATE`].
+pub(in crate::routing) fn serve(
+    call: &CommandCall,
+    tracked: Option<TrackedCall>,
+) -> impl Future<Output = Answer> + use<> {
+    let known = |args: &ArgsBuf| Some((find(args.as_args().name())?, args.clone(), call.caller.database));
+    let commands = call.commands.iter().skip(1).map(known).collect::<Option<_>>().unwrap_or_default();
+    let transaction =
+        RoutedTransaction { caller: call.caller.clone(), watches: Tokens::new(), commands, tracked };
+    async move {
+        let Some(footprint) = tracked.and(transaction.footprint()) else { return NOT_RUN };
+        Arc::new(transaction).commit_in_lane(footprint).await.map_or_else(|refusal| refusal, Answer::All)
+    }
+}
+
+/// Completes the replies of the forwarded transactions in an attempt, and stores them in its commit.
+///
+/// # Errors
+/// A transaction whose reply is too large.
+pub(super) fn add_receipts(
+    all: &[Arc<RoutedTransaction>],
+    executed: &mut [Executed],
+    attempt: &mut CrossGroupAttempt,
+) -> Result<(), Blamed<Interruption>> {
+    for (index, (transaction, (answers, messages))) in all.iter().zip(executed).enumerate() {
+        let (Some(call), version) = (transaction.tracked, transaction.caller.version) else { continue };
+        let groups = attempt.groups().into_iter().map(|group| Reply::Int(group.into()));
+        answers.insert(0, Reply::Array(groups.collect()).into());
+        let reply = Answer::All(answers.clone()).to_bytes(version);
+        if reply.len() > STORED_REPLY_BYTES {
+            return Err((Some(index), Interruption::TooLarge));
+        }
+        // A transaction without effects can be repeated.
+        if attempt.has_writes() || !messages.is_empty() {
+            attempt.leave_receipt(call.check_with_reply(
+                &Answer::Encoded(reply),
+                version,
+                STORED_REPLY_BYTES,
+            ));
+        }
+    }
+    Ok(())
+}
