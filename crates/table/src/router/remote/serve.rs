@@ -24,7 +24,11 @@ impl Catalog {
                 Some(table) if envelope.request.is_plain() => {
                     let served =
                         self.router.limit_wait(table.serve(envelope.schema, &envelope.request)).await;
-                    served.unwrap_or_else(Err)
+                    served.unwrap_or_else(Err).map_err(|cause| match (&cause, table.local()) {
+                        // Only this replica has left, so the caller must try another.
+                        (TableError::Transforming(_), Err(left @ TableError::NoCopy { .. })) => left,
+                        _ => cause,
+                    })
                 }
                 Some(table) => table.serve(envelope.schema, &envelope.request).await,
                 // The session has ended with its replica. Without a reply, the caller would wait for this node.
