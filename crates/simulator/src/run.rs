@@ -18,8 +18,8 @@ use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
     absent_nodes, backup_pause, costs, forget_during_split, graceful_stops, guarantees, lost_replies,
-    lost_target, missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, scale, stalled_disk,
-    stalled_switch, turnover, two_copies,
+    lost_target, missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, round_trips, scale,
+    stalled_disk, stalled_switch, turnover, two_copies,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -88,6 +88,8 @@ pub enum Mode {
     ReturningLeaders,
     /// The messages and commits of pipelines and of commands on several partitions. Needs three nodes and no tables.
     Costs,
+    /// The round trips and syncs of requests, if all messages have the same latency. Needs three nodes and no tables.
+    RoundTrips,
     /// A stop of the node that decides transactions on a table of other nodes. Needs three nodes and no tables.
     StoppingPrimary,
     /// A stop of the only current copy of a RAM table. Needs five nodes and no tables.
@@ -121,11 +123,13 @@ pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
         Mode::Turnover => scenario.nodes + 1,
         _ => scenario.nodes + spares,
     };
+    let min_latency_ms = if matches!(mode, Mode::RoundTrips) { settings.max_latency_ms } else { 0 };
     let mut sim = turmoil::Builder::new()
         .rng_seed(scenario.seed)
         .epoch(SystemTime::UNIX_EPOCH)
         .simulation_duration(Duration::MAX)
         .tick_duration(tick)
+        .min_message_latency(Duration::from_millis(min_latency_ms))
         .max_message_latency(Duration::from_millis(settings.max_latency_ms))
         // This is also the backlog of a port, and every node may open three connections to it at once.
         .tcp_capacity((3 * machines).max(64))
@@ -181,6 +185,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
             costs::check_leaders_return(cluster).await;
         }
         Mode::Costs => costs::check_messages(cluster).await,
+        Mode::RoundTrips => round_trips::check(cluster).await,
         Mode::GracefulRestarts => {
             create_tables(cluster).await;
             two_copies::check_graceful_restarts(cluster).await;

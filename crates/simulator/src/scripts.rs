@@ -13,6 +13,7 @@ pub(crate) mod missed_tables;
 pub(crate) mod outdated_partitions;
 pub(crate) mod replaced_partitions;
 pub(crate) mod resumed_jobs;
+pub(crate) mod round_trips;
 pub(crate) mod scale;
 pub(crate) mod stalled_disk;
 pub(crate) mod stalled_switch;

@@ -67,6 +67,13 @@ fn pipelines_and_commands_in_one_group_take_one_message_and_one_commit() {
 }
 
 #[test]
+fn requests_take_no_more_round_trips_and_syncs_than_they_need() {
+    let mut scenario = Scenario { tables: Vec::new(), ..cluster(3) };
+    (scenario.settings.tick_ms, scenario.settings.max_latency_ms) = (1, 10);
+    assert_passes(&scenario, Mode::RoundTrips);
+}
+
+#[test]
 fn graceful_restarts_of_two_copies_fail_no_write_and_hardly_delay_one() {
     let table = |(name, storage): (&str, _)| TableSpec {
         name: name.to_owned(),
