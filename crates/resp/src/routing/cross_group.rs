@@ -92,8 +92,8 @@ impl Caller {
 /// The position of the transaction that is to blame, if that is known, and the reason.
 type Blamed<T> = (Option<usize>, T);
 
-/// Runs transactions in order, and commits them as one. Only a single transaction may watch keys. If the keys in
-/// `footprint` have recently conflicted, the rows that the commands name are locked at once.
+/// Runs transactions in order, and commits them as one. Only a single transaction may watch keys. A conflict marks the
+/// keys in `footprint` as contended.
 ///
 /// # Errors
 /// The reply to a failure, or `None` if the transactions must run alone, as a script that has run for longer than `within`.
@@ -113,9 +113,6 @@ async fn commit_together(
     let (catalog, mut contention, mut first_failure) =
         (&all[0].caller.host.catalog, Contention::default(), None);
     let batches = &all[0].caller.host.batches;
-    if footprint.is_some_and(|footprint| batches.is_contended(footprint)) {
-        lock_named_rows(&all, &mut contention).await;
-    }
     let mut has_conflicted = false;
     loop {
         let attempted = attempt(&all, &watched, &mut contention, (on_thread, within)).await;
@@ -133,7 +130,9 @@ async fn commit_together(
             }
         };
         let since = *first_failure.get_or_insert_with(Instant::now);
-        if since.elapsed() > RETRY_FORWARDED_FOR
+        // After an unknown outcome, nothing may run again.
+        if matches!(cause, TableError::Conflict | TableError::Transforming(_))
+            && since.elapsed() > RETRY_FORWARDED_FOR
             && all.iter().any(|transaction| transaction.tracked.is_some())
         {
             return Err((None, None));
@@ -143,19 +142,6 @@ async fn commit_together(
             .await
             .map_err(|cause| (None, Some(Answer::refused(&cause))))?;
     }
-}
-
-/// Skips the optimistic attempt, which would run all commands only to conflict. The next attempt reports any error.
-async fn lock_named_rows(all: &[Arc<RoutedTransaction>], contention: &mut Contention) {
-    let catalog = &all[0].caller.host.catalog;
-    let Ok(begun) = CrossGroupAttempt::begin(catalog.clone(), contention).await else { return };
-    let mut rows = CrossGroupRows::new(begun, false);
-    for transaction in all {
-        let Ok(named) = transaction.wanted_rows(&mut rows).await else { return };
-        named.iter().for_each(|(table, key, _)| drop(rows.attempt.row(*table, key)));
-    }
-    rows.attempt.abandon(contention);
-    drop(contention.await_retry(catalog, TableError::Conflict, Instant::now()).await);
 }
 
 async fn attempt(

@@ -11,15 +11,17 @@ use mnemon_table::router::{Address, Outcome};
 
 use super::{Blamed, Executed, Replies};
 use crate::answer::Answer;
-use crate::command::find;
+use crate::command::script::unknown_script;
+use crate::command::{Command, find};
 use crate::failure::Failure;
 use crate::lanes::Footprint;
 use crate::operator::decoded;
-use crate::protocol::{ArgsBuf, Reply};
+use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::call::CommandCall;
 use crate::routing::transaction::elements;
 use crate::routing::{Caller, RoutedTransaction, Tokens, with_script_source};
 use crate::script::cross_group_rows::Interruption;
+use crate::script::sequence::is_sequence;
 use crate::script::workspace::STORED_REPLY_BYTES;
 use crate::session::TrackedCall;
 
@@ -35,11 +37,13 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footprint) -> Option<Replies> {
     let (host, commands) = (&transaction.caller.host, &transaction.commands);
     let bytes: usize = commands.iter().map(|(_, args, _)| args.as_args().extent()).sum();
-    let may_forward = host.catalog.has_batches() && bytes <= REQUEST_BYTES_MAX;
+    let may_forward = host.catalog.has_batches() && !host.is_over_memory() && bytes <= REQUEST_BYTES_MAX;
     let contended = host.batches.contended_place(footprint).filter(|_| may_forward)?;
     let caller = Caller { database: footprint.database(), ..transaction.caller.clone() };
     let mut answer = send(&caller, footprint, commands.iter().map(|(_, args, _)| args.clone())).await?;
-    if matches!(answer, Answer::Failed(Failure::NoScript, _)) {
+    if matches!(answer, Answer::Failed(Failure::NoScript, _))
+        && commands.iter().any(|(command, args, _)| needs_source(command, args.as_args()))
+    {
         let sources =
             commands.iter().map(|(command, args, _)| with_script_source(host, command, args.as_args()).1);
         answer = send(&caller, footprint, Vec::from_iter(sources)).await?;
@@ -87,14 +91,28 @@ pub(in crate::routing) fn serve(
     call: &CommandCall,
     tracked: Option<TrackedCall>,
 ) -> impl Future<Output = Answer> + use<> {
-    let known = |args: &ArgsBuf| Some((find(args.as_args().name())?, args.clone(), call.caller.database));
-    let commands = call.commands.iter().skip(1).map(known).collect::<Option<_>>().unwrap_or_default();
-    let transaction =
-        RoutedTransaction { caller: call.caller.clone(), watches: Tokens::new(), commands, tracked };
+    let Caller { host, database, .. } = &call.caller;
+    // With its source, a script does not depend on the cache of this node any more.
+    let with_source = |args: &ArgsBuf| {
+        let (command, args) = with_script_source(host, find(args.as_args().name())?, args.as_args());
+        Some((command, args, *database))
+    };
+    let commands: Vec<_> = call.commands.iter().skip(1).map(with_source).collect::<Option<_>>().unwrap_or_default();
+    let lacks_script = commands.iter().any(|(command, args, _)| needs_source(command, args.as_args()));
+    let transaction = RoutedTransaction { caller: call.caller.clone(), watches: Tokens::new(), commands, tracked };
+    let footprint = tracked.and(transaction.footprint()).filter(|_| !host.is_over_memory());
     async move {
-        let Some(footprint) = tracked.and(transaction.footprint()) else { return NOT_RUN };
-        Arc::new(transaction).commit_in_lane(footprint).await.map_or_else(|refusal| refusal, Answer::All)
+        match footprint {
+            None => NOT_RUN,
+            Some(_) if lacks_script => unknown_script(),
+            Some(keys) => Arc::new(transaction).commit_in_lane(keys).await.map_or_else(|refusal| refusal, Answer::All),
+        }
     }
+}
+
+/// Whether a command names a script by its digest. A sequence fails as a whole if one of its scripts is unknown.
+fn needs_source(command: &Command, args: Args<'_>) -> bool {
+    command.name.starts_with("evalsha") && !is_sequence(args)
 }
 
 /// Completes the replies of the forwarded transactions in an attempt, and stores them in its commit.
