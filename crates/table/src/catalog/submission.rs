@@ -304,7 +304,7 @@ impl Catalog {
         // A group keeps the former rows of a table for a while after its move.
         let is_superseded = |table| {
             groups.iter().any(|group| has(group, table))
-                && !directory.handles().any(|handle| handle.was_created_for(table))
+                && !directory.handles().any(|handle| handle.newest_handle().was_created_for(table))
                 && !directory.placeholders().any(|(_, of)| of.id == table)
         };
         match tables.find(|table| !has(group, *table)) {
