@@ -2,6 +2,7 @@
 
 pub(crate) mod conditions;
 pub(crate) mod hearing;
+mod locks;
 pub(crate) mod outages;
 pub(crate) mod readiness;
 pub(crate) mod splits;

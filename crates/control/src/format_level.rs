@@ -60,6 +60,12 @@ impl FormatLevel {
 
     /// Adds commits with several receipts, and scripts that are forwarded by their digest.
     pub const BATCHES: Self = Self(18);
+
+    /// Adds proposals that name their pipeline, so that other connections need not wait behind a locked row.
+    pub const PIPELINES: Self = Self(18);
+
+    /// Adds the reports from which all nodes choose the same master for Sentinel clients.
+    pub const SENTINEL_REPORTS: Self = Self(18);
     /// Groups with partitions have preferred leaders, which all nodes try first.
     pub const PREFERRED_LEADERS: Self = Self(18);
     /// `SCRIPT LOAD` and `SCRIPT FLUSH` apply to all nodes.

@@ -24,6 +24,9 @@ const ONE_OP: u8 = 1;
 /// The first byte of `Check::Request`.
 const REQUEST: u8 = 8;
 
+/// Precedes the number of a pipeline, and then a `Body::Commit` or `Body::Fill`. No variant has this position.
+const IN_PIPELINE: u8 = 127;
+
 /// An encoded `Body`.
 #[derive(Debug)]
 pub(crate) struct EncodedBody(SmallVec<[u8; INLINE_BYTES]>);
@@ -39,8 +42,17 @@ impl EncodedBody {
         }
     }
 
+    /// Like `of`, for a commit or fill with its [pipeline](crate::entry::ProposalHead::pipeline).
+    pub(crate) fn in_pipeline(pipeline: Option<u64>, body: &impl Serialize) -> Result<Self, StoreError> {
+        match pipeline {
+            Some(pipeline) => Self::of(&(IN_PIPELINE, pipeline, body)),
+            None => Self::of(body),
+        }
+    }
+
     /// Encodes a commit or fill with one operation.
     pub(crate) fn of_op(
+        pipeline: Option<u64>,
         is_fill: bool,
         request: Option<RequestId>,
         time_ms: u64,
@@ -49,13 +61,20 @@ impl EncodedBody {
     ) -> Result<Self, StoreError> {
         let (variant, with_before) = (if is_fill { FILL } else { COMMIT }, false);
         let check = request.map(|id| Check::of_request(table, id));
-        Self::of(&(variant, time_ms, check.as_slice(), ONE_OP, table, op, with_before))
+        Self::in_pipeline(pipeline, &(variant, time_ms, check.as_slice(), ONE_OP, table, op, with_before))
     }
 
     /// Whether this is `Body::Commit` or `Body::Fill`.
     pub(crate) fn is_commit(&self) -> bool {
-        matches!(self.0.first().copied(), Some(COMMIT | FILL))
+        matches!(self.0.first().copied(), Some(COMMIT | FILL | IN_PIPELINE))
     }
+}
+
+/// Splits encoded bytes into their pipeline, if they name one, and the `Body`.
+#[inline]
+pub(crate) fn split_pipeline(bytes: &[u8]) -> (Option<u64>, &[u8]) {
+    let split = bytes.strip_prefix(&[IN_PIPELINE]).and_then(|rest| postcard::take_from_bytes(rest).ok());
+    split.map_or((None, bytes), |(pipeline, body)| (Some(pipeline), body))
 }
 
 /// Decodes a `Body::Commit` that consists of one write, without `with_before` or any check but
@@ -132,7 +151,7 @@ mod tests {
     fn a_single_write_has_the_bytes_of_its_commit() {
         for write in (0..2 * INLINE_BYTES).map(append) {
             let whole = commit(vec![write.clone()]);
-            let short = |is_fill| EncodedBody::of_op(is_fill, None, 1 << 40, TABLE, &write.op).unwrap();
+            let short = |is_fill| EncodedBody::of_op(None, is_fill, None, 1 << 40, TABLE, &write.op).unwrap();
             assert_eq!(short(false).to_vec(), encode(&Body::Commit(whole.clone())).unwrap());
             assert_eq!(short(true).to_vec(), encode(&Body::Fill(whole)).unwrap());
             let body = short(false);
@@ -146,9 +165,16 @@ mod tests {
         let id =
             RequestId { message: TransactionId { coordinator: u64::MAX, number: 300 }, slot: 2, call: 9 };
         let whole = Commit { checks: vec![Check::of_request(TABLE, id)], ..commit(vec![append(1)]) };
-        let body = EncodedBody::of_op(false, Some(id), 1 << 40, TABLE, &append(1).op).unwrap();
+        let body = EncodedBody::of_op(None, false, Some(id), 1 << 40, TABLE, &append(1).op).unwrap();
         assert_eq!(body.to_vec(), encode(&Body::Commit(whole)).unwrap());
         assert_eq!(decode_write(&body), Some((append(1), Some(id))));
+    }
+
+    #[test]
+    fn a_pipeline_precedes_the_body() {
+        let body = EncodedBody::in_pipeline(Some(300), &Body::Nothing).unwrap();
+        assert_eq!(*body, [127, 172, 2, 5]);
+        assert_eq!([split_pipeline(&body), split_pipeline(&[5])], [(Some(300), &[5][..]), (None, &[5][..])]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use mnemon_store::{
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
-use crate::encoded_body::{EncodedBody, decode_write};
+use crate::encoded_body::{EncodedBody, decode_write, split_pipeline};
 use crate::losses::LossChange;
 use crate::names::NameChange;
 use crate::placement::GroupChange;
@@ -143,8 +143,6 @@ impl Body<'_> {
     }
 }
 
-/// Maximum size of one proposal, in bytes.
-pub(crate) const MAX_PROPOSAL_BYTES: usize = 32 << 20;
 /// Size limit for a batch of proposals, in bytes.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
@@ -184,6 +182,10 @@ pub(crate) struct ProposalHead {
     pub(crate) proposer: Proposer,
     pub(crate) number: u64,
     pub(crate) made_at: u64,
+    /// The [pipeline](mnemon_store::Precondition::pipeline) that precedes the body. Below format level 18 there is none,
+    /// and all commits of the proposer count as one pipeline.
+    #[serde(skip)]
+    pub(crate) pipeline: Option<u64>,
 }
 
 impl<'a> DecodedEntry<'a> {
@@ -191,7 +193,9 @@ impl<'a> DecodedEntry<'a> {
     pub(crate) fn of(bytes: &'a [u8]) -> Result<Self, StoreError> {
         let (time_ms, encoded): (u64, Vec<(ProposalHead, &[u8])>) = decode(bytes)?;
         let mut proposals = Vec::with_capacity(encoded.len());
-        for (head, body) in encoded {
+        for (head, bytes) in encoded {
+            let (pipeline, body) = split_pipeline(bytes);
+            let head = ProposalHead { pipeline, ..head };
             match decode_write(body) {
                 Some((write, request)) => proposals.push((head, DecodedBody::Write(write, request))),
                 None => proposals.push((head, DecodedBody::Other(decode(body)?))),

@@ -12,6 +12,7 @@ use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
+use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
     SchemaChange, Store, StoreError, TableId, TableReplica, purpose_of,
@@ -22,7 +23,7 @@ use tokio::sync::{oneshot, watch};
 use crate::directory::Membership;
 use crate::encoded_body::EncodedBody;
 use crate::engine::{Driver, Input, Links};
-use crate::entry::{Body, MAX_PROPOSAL_BYTES};
+use crate::entry::Body;
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
@@ -61,10 +62,19 @@ impl Shared {
         made_at: u64,
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
+        self.queue_in_pipeline(made_at, None, body)
+    }
+
+    fn queue_in_pipeline(
+        &self,
+        made_at: u64,
+        pipeline: Option<u64>,
+        body: &Body<'_>,
+    ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         if !body.is_rollback() {
             self.check_disc_space(|| body.purpose())?;
         }
-        self.queue_encoded(made_at, EncodedBody::of(body)?, self.store.monotonic_ms())
+        self.queue_encoded(made_at, EncodedBody::in_pipeline(pipeline, body)?, self.store.monotonic_ms())
     }
 
     fn check_disc_space(&self, purpose: impl FnOnce() -> Purpose) -> Result<(), StoreError> {
@@ -83,8 +93,8 @@ impl Shared {
         body: EncodedBody,
         now_ms: u64,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
-        if body.len() > MAX_PROPOSAL_BYTES {
-            return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_PROPOSAL_BYTES });
+        if body.len() > MAX_COMMIT_BYTES {
+            return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_COMMIT_BYTES });
         }
         self.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)
     }
@@ -362,6 +372,16 @@ impl RaftReplica {
         }
     }
 
+    /// Returns `id` if all members can decode it.
+    fn pipeline(&self, id: u64) -> Option<u64> {
+        let has_pipelines = &self.shared.has_pipelines;
+        if !has_pipelines.load(Ordering::Relaxed) {
+            let level = self.links.format_level().unwrap_or_else(|| self.shared.status.borrow().level);
+            has_pipelines.fetch_or(level >= FormatLevel::PIPELINES, Ordering::Relaxed);
+        }
+        has_pipelines.load(Ordering::Relaxed).then_some(id)
+    }
+
     /// Like `propose_commit`, for one operation.
     fn propose_op(
         &self,
@@ -375,7 +395,8 @@ impl RaftReplica {
         // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
         given.lease.map_or(Ok(()), Lease::check)?;
         self.shared.check_disc_space(|| purpose_of([op]))?;
-        let body = EncodedBody::of_op(given.lease.is_some(), given.request.copied(), time_ms, table, op)?;
+        let (pipeline, is_fill) = (self.pipeline(given.pipeline), given.lease.is_some());
+        let body = EncodedBody::of_op(pipeline, is_fill, given.request.copied(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
         let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
         let answer = self.shared.queue_encoded(made_at, body, now_ms)?;
@@ -394,12 +415,20 @@ impl RaftReplica {
                 return CommitResult::Ready(Err(refused));
             }
         }
-        commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. }));
-        self.submit(made_at, &Body::Commit(commit))
+        let named = |check: &Check<'_>| if let Check::Pipeline { id, .. } = check { Some(*id) } else { None };
+        let pipeline = commit.checks.iter().find_map(named).unwrap_or(0);
+        commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. } | Check::Pipeline { .. }));
+        self.submit(made_at, self.pipeline(pipeline), &Body::Commit(commit))
     }
 
-    pub(crate) fn submit(&self, made_at: u64, body: &Body<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        match self.propose(made_at, body).map(|answer| self.metered(answer)) {
+    pub(crate) fn submit(
+        &self,
+        made_at: u64,
+        pipeline: Option<u64>,
+        body: &Body<'_>,
+    ) -> CommitResult<Result<Applied, StoreError>> {
+        let queued = self.shared.queue_in_pipeline(made_at, pipeline, body);
+        match queued.inspect(|_| self.send_input(Input::CheckForWork)).map(|answer| self.metered(answer)) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,

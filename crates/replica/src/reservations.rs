@@ -158,7 +158,7 @@ impl Group for RaftReplica {
     }
 
     fn decide(&self, step: Step) -> CommitResult<Result<Applied, StoreError>> {
-        self.submit(self.applied(), &Body::Transaction(step))
+        self.submit(self.applied(), None, &Body::Transaction(step))
     }
 
     fn transact(&self, step: Step) -> CommitResult<Result<bool, StoreError>> {

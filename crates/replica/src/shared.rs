@@ -34,6 +34,8 @@ pub(crate) struct Shared {
     applied: AtomicU64,
     /// Whether `refusal` is set. Checking this first avoids its lock.
     pub(crate) is_full: AtomicBool,
+    /// Whether the cluster is known to have reached [`FormatLevel::PIPELINES`](mnemon_control::FormatLevel::PIPELINES).
+    pub(crate) has_pipelines: AtomicBool,
     pub(crate) refusal: Mutex<Option<Refusal>>,
     /// The error that keeps this member, in any role, from extending its log or installing a snapshot.
     pub(crate) allocation_failure: Mutex<Option<String>>,
@@ -85,6 +87,7 @@ impl Shared {
             hold: Mutex::default(),
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
+            has_pipelines: AtomicBool::new(false),
             refusal: Mutex::default(),
             allocation_failure: Mutex::default(),
             last: Mutex::default(),

@@ -7,6 +7,7 @@ pub(crate) mod forget_during_split;
 pub(crate) mod graceful_stops;
 pub(crate) mod guarantees;
 mod latency;
+pub(crate) mod locked_rows;
 pub(crate) mod lost_replies;
 pub(crate) mod lost_target;
 pub(crate) mod missed_tables;

@@ -100,6 +100,14 @@ pub enum Check<'a> {
         /// The source from which the reply can be recovered.
         reply: ReplySource,
     },
+    /// The commit must not overtake earlier ones of the same [pipeline](crate::Precondition::pipeline). Only the proposing
+    /// replica sees this check.
+    Pipeline {
+        /// A table of the commit.
+        table: TableId,
+        /// The pipeline.
+        id: u64,
+    },
 }
 
 impl Check<'_> {
@@ -120,6 +128,7 @@ impl Check<'_> {
             | Self::Locked { table }
             | Self::Unused { table, .. }
             | Self::Request { table, .. }
+            | Self::Pipeline { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }

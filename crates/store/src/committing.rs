@@ -290,6 +290,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Definition { .. }
                 | Check::Locked { .. }
                 | Check::Request { .. }
+                | Check::Pipeline { .. }
                 | Check::Unused { .. }
                 | Check::SchemaEpoch { .. } => {}
             }

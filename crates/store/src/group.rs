@@ -21,6 +21,9 @@ use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::two_phase::{Step, Unfinished};
 
+/// The maximum size of an encoded commit in a Raft group.
+pub const MAX_COMMIT_BYTES: usize = 32 << 20;
+
 /// The first ID of replicated tables. Lower IDs belong to local tables.
 pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
 

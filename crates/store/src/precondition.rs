@@ -26,17 +26,20 @@ pub struct Precondition<'l> {
     pub lease: Option<&'l Lease>,
     /// Stands for [`Check::of_request`]. Only a Raft replica evaluates it.
     pub request: Option<&'l RequestId>,
+    /// Identifies the connection that has sent the operation without awaiting its earlier ones, or 0. While one of them waits
+    /// for a lock in a Raft group, so does this one.
+    pub pipeline: u64,
 }
 
 impl Precondition<'_> {
     /// No preconditions.
     pub const NONE: Precondition<'static> =
-        Precondition { schema_epoch: u64::MAX, lease: None, request: None };
+        Precondition { schema_epoch: u64::MAX, lease: None, request: None, pipeline: 0 };
 
     /// The precondition for an operation prepared under the schema of this epoch.
     #[must_use]
     pub fn of_epoch(schema_epoch: u64) -> Self {
-        Self { schema_epoch, lease: None, request: None }
+        Self { schema_epoch, ..Self::NONE }
     }
 
     /// Checks the precondition. Call this under the row's shard lock, after checking that the table is

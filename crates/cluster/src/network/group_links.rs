@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_links::{Class, NodeId};
-use mnemon_replica::{Member, Placed, RaftReplica};
+use mnemon_replica::{Member, Placed, RaftReplica, Status};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -63,6 +64,8 @@ pub(crate) struct GroupLinks {
     numbers: Arc<MemberMap>,
     /// For a data group, the placement of all groups.
     placement: Option<watch::Receiver<BTreeMap<u32, Placed>>>,
+    /// For a data group, the status of the main group.
+    main_status: Option<watch::Receiver<Status>>,
 }
 
 /// This node's replica of a group, with its links to the other members.
@@ -91,12 +94,20 @@ impl GroupCopy {
 impl GroupLinks {
     pub(crate) fn new(peers: &Arc<Peers>, group: u32) -> Self {
         let numbers = if group == MAIN { peers.members.clone() } else { Arc::default() };
-        Self { peers: peers.clone(), group, own: AtomicU64::new(0), numbers, placement: None }
+        Self {
+            peers: peers.clone(),
+            group,
+            own: AtomicU64::new(0),
+            numbers,
+            placement: None,
+            main_status: None,
+        }
     }
 
     /// The links of a data group, whose placement is in the main group.
     pub(crate) fn of_data_group(main: &GroupCopy, group: u32) -> Self {
-        Self { placement: Some(main.member.groups()), ..Self::new(&main.links.peers, group) }
+        let (placement, main_status) = (Some(main.member.groups()), Some(main.member.status()));
+        Self { placement, main_status, ..Self::new(&main.links.peers, group) }
     }
 
     /// Sets this node's member ID.
@@ -148,6 +159,10 @@ fn append_trailer(frame: &mut Vec<u8>, member: u64, group: u32) {
 impl mnemon_replica::Links for GroupLinks {
     fn group(&self) -> u32 {
         self.group
+    }
+
+    fn format_level(&self) -> Option<FormatLevel> {
+        self.main_status.as_ref().map(|status| status.borrow().level)
     }
 
     fn send(&self, to: u64, frame: Vec<u8>) {

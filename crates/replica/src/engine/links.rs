@@ -27,6 +27,11 @@ pub trait Links: Send + Sync + 'static {
         None
     }
 
+    /// The cluster's format level, unless this is the main group, which stores it.
+    fn format_level(&self) -> Option<mnemon_control::FormatLevel> {
+        None
+    }
+
     /// Sends one part of a snapshot and blocks until the member has received it.
     ///
     /// # Errors

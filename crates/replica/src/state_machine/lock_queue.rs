@@ -1,8 +1,8 @@
 //! The proposals that wait for the locks of two-phase commits.
 //!
 //! The queue is part of the replicated state, so all nodes are served in log order, and a caller sees only a delay.
-//! Invariants: a proposal never overtakes an earlier one that conflicts with it. A node's commits on one table keep
-//! their order, as pipelines require.
+//! Invariants: a proposal never overtakes an earlier one that conflicts with it. The commits of one pipeline on one
+//! table keep their order.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::lock_table::LockTable;
 use super::transactions::Transactions;
 use super::{Effects, StateMachine};
-use crate::entry::{Body, DecodedBody, ProposalHead, Proposer, decode, encode};
+use crate::encoded_body::{EncodedBody, split_pipeline};
+use crate::entry::{Body, DecodedBody, ProposalHead, Proposer, decode};
 use crate::proposals::Answer;
 
 const MAX_PROPOSALS: usize = 1 << 16;
@@ -25,9 +26,9 @@ pub(super) struct LockQueue {
     waiting: Vec<Waiting>,
     #[serde(skip)]
     claims: LockTable,
-    /// The proposers that have a commit waiting, by table.
+    /// The pipelines that have a commit waiting, by table.
     #[serde(skip)]
-    pipelines: BTreeSet<(TableId, Proposer)>,
+    pipelines: BTreeSet<(TableId, Proposer, Option<u64>)>,
     #[serde(skip)]
     bytes: usize,
     /// Whether the current proposal may have ended a wait.
@@ -44,31 +45,44 @@ struct Waiting {
     /// The transaction, if the proposal is a [`Step::Lock`].
     lock: Option<TransactionId>,
     is_cancelled: bool,
-    /// The encoded [`Body`].
+    /// The encoded [`Body`], after its pipeline.
     #[serde(with = "serde_bytes")]
     body: Vec<u8>,
+}
+
+impl Waiting {
+    /// Whether the proposal keeps its order with others on different rows.
+    fn is_pipelined(&self) -> bool {
+        self.lock.is_none() && self.head.pipeline != Some(0)
+    }
 }
 
 impl LockQueue {
     fn push(&mut self, waiting: Waiting) {
         self.claims.insert(&waiting.claims);
-        if waiting.lock.is_none() {
+        if waiting.is_pipelined() {
+            let ProposalHead { proposer, pipeline, .. } = waiting.head;
             self.pipelines
-                .extend(waiting.claims.tables().into_iter().map(|table| (table, waiting.head.proposer)));
+                .extend(waiting.claims.tables().into_iter().map(|table| (table, proposer, pipeline)));
         }
         self.bytes += waiting.body.len();
         self.waiting.push(waiting);
     }
 
     fn must_wait(&self, held: &LockTable, new: &Waiting) -> bool {
-        let is_in_pipeline = |claim: &Claim| self.pipelines.contains(&(claim.table, new.head.proposer));
+        let has =
+            |claim: &Claim, pipeline| self.pipelines.contains(&(claim.table, new.head.proposer, pipeline));
         held.conflict(&new.claims).or_else(|| self.conflict(&new.claims)).is_some()
-            || new.lock.is_none() && new.claims.iter().any(is_in_pipeline)
+            || new.is_pipelined()
+                && new.claims.iter().any(|claim| has(claim, new.head.pipeline) || has(claim, None))
     }
 
     /// Restores the fields that snapshots omit.
     pub(super) fn rebuild(&mut self) {
-        std::mem::take(self).waiting.into_iter().for_each(|waiting| self.push(waiting));
+        for mut waiting in std::mem::take(self).waiting {
+            waiting.head.pipeline = split_pipeline(&waiting.body).0;
+            self.push(waiting);
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -147,7 +161,7 @@ impl Transactions {
         if self.queue.waiting.len() >= MAX_PROPOSALS || self.queue.bytes >= MAX_BYTES {
             return Ok(Some(Answer::Failed(StoreError::lock_timeout())));
         }
-        self.queue.push(Waiting { body: encode(body)?, ..waiting });
+        self.queue.push(Waiting { body: EncodedBody::in_pipeline(head.pipeline, body)?.to_vec(), ..waiting });
         Ok(Some(Answer::Queued))
     }
 }
@@ -178,7 +192,12 @@ impl StateMachine {
             } else {
                 // A lock keeps its age, so that a failed coordinator's requests expire together.
                 let index = if waiting.lock.is_some() { waiting.index } else { index };
-                self.apply_proposal(to, index, (&waiting.head, decode(&waiting.body)?), is_own)?
+                self.apply_proposal(
+                    to,
+                    index,
+                    (&waiting.head, decode(split_pipeline(&waiting.body).1)?),
+                    is_own,
+                )?
             };
             results.extend(is_own.then_some((waiting.head.number, answer)));
         }

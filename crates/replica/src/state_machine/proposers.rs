@@ -54,8 +54,12 @@ mod tests {
     fn a_proposal_of_a_forgotten_member_is_not_applied_again() {
         let member =
             |number| Member { number, node: number.into(), name: String::new(), address: String::new() };
-        let first_of =
-            |member| ProposalHead { proposer: Proposer { member, start: 1 }, number: 1, made_at: 0 };
+        let first_of = |member| ProposalHead {
+            proposer: Proposer { member, start: 1 },
+            number: 1,
+            made_at: 0,
+            pipeline: None,
+        };
         let mut machine = StateMachine::with_members(1, &[member(1), member(2)]);
         assert!(machine.is_next(&first_of(2)));
         machine.members.remove(&2);

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{CommitResult, Op, Outcome, Precondition};
+use mnemon_store::{Check, CommitResult, Op, Outcome, Precondition};
 use mnemon_table::{LocalTable, Submitted, Table, epoch_checks};
 
 use super::settling::settle_pending;
@@ -134,6 +134,8 @@ impl Session {
     /// Submits writes behind those in flight. Returns the plan unsubmitted if it may have to wait for a
     /// transaction that has priority on its rows.
     fn submit<'a>(&mut self, plan: Plan<'a>, args: Args<'_>, epoch: u64) -> Result<Execution, Plan<'a>> {
+        // The calls that another node has sent belong to different connections.
+        let pipeline = if self.serves_node { 0 } else { self.id() };
         let execution = match plan {
             Plan::One(target, op, finish) => {
                 let table = match &target {
@@ -142,7 +144,11 @@ impl Session {
                 };
                 let now_ms = self.cached_clock.now_ms(table);
                 let submitted = match table.local() {
-                    Ok(rows) => rows.submit_in_order(Precondition::of_epoch(epoch), now_ms, &op),
+                    Ok(rows) => rows.submit_in_order(
+                        Precondition { pipeline, ..Precondition::of_epoch(epoch) },
+                        now_ms,
+                        &op,
+                    ),
                     Err(error) => Some(Submitted::Done(Err(error))),
                 };
                 match submitted {
@@ -157,7 +163,9 @@ impl Session {
             }
             Plan::Many(target, ops, finish) => {
                 let table = self.table_ref(&target).clone();
-                match self.host.catalog.submit_in_order(epoch_checks(epoch, &ops), ops.clone()) {
+                let mut checks = epoch_checks(epoch, &ops);
+                checks.push(Check::Pipeline { table: table.id(), id: pipeline });
+                match self.host.catalog.submit_in_order(checks, ops.clone()) {
                     Some(result) => settle_many(table, args, result, finish),
                     None => return Err(Plan::Many(target, ops, finish)),
                 }

@@ -74,6 +74,11 @@ fn requests_take_no_more_round_trips_and_syncs_than_they_need() {
 }
 
 #[test]
+fn locked_rows_raise_an_alarm_and_delay_no_others() {
+    assert_passes(&cluster(3), Mode::LockedRows);
+}
+
+#[test]
 fn graceful_restarts_of_two_copies_fail_no_write_and_hardly_delay_one() {
     let table = |(name, storage): (&str, _)| TableSpec {
         name: name.to_owned(),

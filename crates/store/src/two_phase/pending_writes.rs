@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
@@ -28,6 +29,8 @@ struct Pending {
     /// The log index of the `Prepare`.
     index: u64,
     claims: Claims,
+    /// The time since boot at which this replica has learned of it.
+    since: Duration,
     /// Dropped when the transaction is resolved.
     is_closed: watch::Sender<bool>,
 }
@@ -57,7 +60,9 @@ impl PendingWrites {
     /// Adds a transaction that was prepared at log index `index`, unless it only reads.
     pub fn insert(&self, id: TransactionId, index: u64, claims: &Claims) {
         if claims.iter().any(|claim| claim.is_exclusive) {
-            let pending = || Pending { index, claims: claims.clone(), is_closed: watch::Sender::new(false) };
+            let since = mnemon_platform::since_boot();
+            let pending =
+                || Pending { index, claims: claims.clone(), since, is_closed: watch::Sender::new(false) };
             self.change(|all| _ = all.entry(id).or_insert_with(pending));
         }
     }
@@ -99,6 +104,13 @@ impl PendingSet {
             claims.filter(|claim| claim.is_exclusive).map(|claim| claim.table).collect();
         tables.dedup();
         tables
+    }
+
+    /// How long a transaction has been pending, and the tables that it has locked.
+    #[must_use]
+    pub fn age_and_tables(&self, id: TransactionId) -> Option<(Duration, TableIds)> {
+        let pending = self.0.get(&id)?;
+        Some((mnemon_platform::since_boot().saturating_sub(pending.since), pending.claims.tables()))
     }
 
     /// The log index of the latest `Prepare`.

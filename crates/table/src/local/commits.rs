@@ -169,7 +169,7 @@ impl LocalTable {
             self.evict_if_over_limit(put.key());
             return filled.map(drop).map_err(|error| self.explain(error));
         }
-        let given = Precondition { schema_epoch, lease: Some(lease), request: None };
+        let given = Precondition { schema_epoch, lease: Some(lease), ..Precondition::NONE };
         let result = self.submit_with_precondition(given, self.store().now_ms(), &put);
         self.flatten_op_error(result).await.map(drop)
     }

@@ -176,19 +176,32 @@ impl LocalTable {
         self.settle_removals(&mut removals);
         let mut rows = removals.iter().map(|removal| removal.keys.len() as u64).sum();
         let mut bytes = removals.iter().map(|removal| removal.bytes).sum();
+        let mut locked = Vec::new();
         while removals.len() < MAX_PENDING_REMOVALS {
             let mut victims = Vec::new();
-            while victims.len() < PROPOSED_EVICTIONS && self.copy().is_over_bounds_without(rows, bytes) {
+            while victims.len().max(locked.len()) < PROPOSED_EVICTIONS
+                && self.copy().is_over_bounds_without(rows, bytes)
+            {
                 let Some(row) = self.copy().victim(near) else { break };
+                if self.is_locked(&row) {
+                    locked.push(row);
+                    continue;
+                }
                 rows += 1;
                 bytes += row.memory() as u64;
                 victims.push(row);
             }
             if victims.is_empty() {
-                return;
+                break;
             }
             removals.push_back(self.propose_removal(&victims, Cause::Evicted, self.store().now_ms()));
         }
+        locked.iter().for_each(|row| self.copy().keep(row.key()));
+    }
+
+    /// Whether a transaction is prepared to write the row. Its removal would wait, and hold up the other rows of that commit.
+    fn is_locked(&self, row: &Row) -> bool {
+        self.store().pending.covers(self.id(), Some(row.key()))
     }
 
     /// Proposes the deletion of expired rows, unless such a proposal is already pending.
@@ -199,7 +212,8 @@ impl LocalTable {
         if !removals.iter().any(is_expiry) {
             let now_ms = self.store().now_ms();
             for shard in 0..self.copy().shard_count() {
-                let due = self.copy().due(shard, now_ms, limit);
+                let mut due = self.copy().due(shard, now_ms, limit);
+                due.retain(|row| !self.is_locked(row));
                 if !due.is_empty() {
                     removals.push_back(self.propose_removal(&due, Cause::Expired, now_ms));
                 }

@@ -24,6 +24,7 @@ pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
 pub(crate) use point_reads::PointReads;
 pub(crate) use read_states::ReadState;
 pub(crate) use recovery::LOCK_WAIT;
+pub use recovery::LockedTable;
 pub use rows::Extent;
 pub use tracking::TrackedMessage;
 pub(crate) use unique_partition::UniquePartition;

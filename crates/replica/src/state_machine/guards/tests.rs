@@ -39,7 +39,7 @@ impl Group {
 
     fn apply(&mut self, proposer: Proposer, body: Body<'_>) -> Answer {
         self.index += 1;
-        let head = ProposalHead { proposer, number: 0, made_at: self.index };
+        let head = ProposalHead { proposer, number: 0, made_at: self.index, pipeline: None };
         self.machine.apply_proposal(&self.shared.effects(None), self.index, (&head, body), false).unwrap()
     }
 
@@ -65,7 +65,8 @@ impl Group {
     }
 
     fn restart_mover(&mut self) {
-        let head = ProposalHead { proposer: Proposer { start: 2, ..MOVER }, number: 1, made_at: 0 };
+        let head =
+            ProposalHead { proposer: Proposer { start: 2, ..MOVER }, number: 1, made_at: 0, pipeline: None };
         self.machine.applied.insert(MOVER.member, (MOVER.start, 0));
         let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(Body::Nothing))] };
         self.machine.apply(&self.shared.effects(None), self.index + 1, entry, &mut Vec::new()).unwrap();
@@ -104,7 +105,7 @@ fn a_deciding_fence_ends_with_the_mover() {
 fn a_removed_member_cannot_keep_a_table_locked() {
     let (mut group, table) = Group::with_table();
     group.machine.last_member = OTHER.member;
-    let head = ProposalHead { proposer: OTHER, number: 1, made_at: 0 };
+    let head = ProposalHead { proposer: OTHER, number: 1, made_at: 0, pipeline: None };
     let seal = Body::Schema(SchemaChange::Version { table, version: 3, sealed: true });
     let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(seal))] };
     group.machine.apply(&group.shared.effects(None), group.index + 1, entry, &mut Vec::new()).unwrap();
@@ -200,7 +201,7 @@ fn a_fill_is_rejected_after_a_delete_that_its_proposer_had_not_applied() {
     let delete = |key: &'static [u8]| Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 };
     for (earlier, is_outdated) in [(delete(b"k"), true), (Op::Clear, true), (delete(b"other"), false)] {
         let (mut group, table) = Group::with_table();
-        let head = ProposalHead { proposer: MOVER, number: 0, made_at: group.index };
+        let head = ProposalHead { proposer: MOVER, number: 0, made_at: group.index, pipeline: None };
         group.apply(OTHER, Body::Commit(commit(table, earlier)));
         let fill = Body::Fill(commit(table, Op::Increment { key: b"k"[..].into(), by: 1 }));
         let body = crate::entry::encode(&fill).unwrap().into();

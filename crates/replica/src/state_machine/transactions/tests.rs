@@ -69,11 +69,16 @@ impl Group {
 
     /// Returns the proposal's number.
     fn propose(&mut self, body: Body<'_>) -> u64 {
+        self.propose_in(None, body)
+    }
+
+    fn propose_in(&mut self, pipeline: Option<u64>, body: Body<'_>) -> u64 {
         self.index += 1;
         let head = ProposalHead {
             proposer: self.shared.proposals.lock().proposer(),
             number: self.index,
             made_at: self.index,
+            pipeline,
         };
         let (entry, mut results) =
             (DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(body))] }, Vec::new());
@@ -133,6 +138,23 @@ fn commits_wait_for_a_prepared_row_in_order_even_across_a_snapshot() {
     assert_eq!([group.value("k"), group.value("j")], ["abc", "b"]);
     assert!(waiting.iter().all(|number| matches!(group.answers[number], Answer::Commit(Ok(_)))));
     assert!(group.shared.store.pending.is_empty() && group.machine.transactions == Transactions::default());
+}
+
+#[test]
+fn only_its_own_pipeline_waits_behind_a_locked_row() {
+    let mut group = Group::new();
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    for pipeline in [7, 0] {
+        group.propose_in(Some(pipeline), Body::Commit(append("k", "b")));
+    }
+    group.machine.transactions = decode(&encode(&group.machine.transactions).unwrap()).unwrap();
+    group.machine.transactions.rebuild_locks();
+    for (pipeline, key) in [(7, "own"), (8, "other"), (0, "alone")] {
+        group.propose_in(Some(pipeline), Body::Commit(append(key, "x")));
+    }
+    assert_eq!(["own", "other", "alone"].map(|key| group.value(key)), ["", "x", "x"]);
+    group.step(resolve(1, true)).unwrap();
+    assert_eq!(["k", "own"].map(|key| group.value(key)), ["abb", "x"]);
 }
 
 #[test]

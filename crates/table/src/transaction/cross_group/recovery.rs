@@ -25,6 +25,35 @@ pub(crate) const LOCK_WAIT: Duration = Duration::from_secs(4);
 /// When some unfinished work was first seen, and the task that finishes it.
 type Observed = (Instant, Option<AbortHandle>);
 
+/// A table in which a prepared transaction has locked rows.
+#[derive(Debug)]
+pub struct LockedTable {
+    /// The name of the table or partition.
+    pub name: String,
+    /// The group whose decision the transaction waits for.
+    pub primary: u32,
+    /// How long the rows have been locked.
+    pub age: Duration,
+}
+
+impl LockedTable {
+    /// The locks in this node's replicas that are older than `min_age`.
+    #[must_use]
+    pub fn older_than(catalog: &Catalog, min_age: Duration) -> Vec<Self> {
+        let (Some(cluster), mut locked) = (catalog.router.cluster(), Vec::new()) else { return Vec::new() };
+        for group in cluster.groups_here().into_iter().filter_map(|number| cluster.replica(number)) {
+            for work in group.unfinished() {
+                let Stage::Prepared(id, primary) = work.stage else { continue };
+                let held = group.store().pending.read().age_and_tables(id);
+                let Some((age, tables)) = held.filter(|(age, _)| *age > min_age) else { continue };
+                let tables = tables.into_iter().filter_map(|id| catalog.directory().table_with_id(id));
+                locked.extend(tables.map(|table| Self { name: table.name(), primary, age }));
+            }
+        }
+        locked
+    }
+}
+
 impl Catalog {
     /// Finishes abandoned transactions in the groups that this node leads, and deletes old receipts. Runs until it is
     /// dropped.
