@@ -352,10 +352,17 @@ impl Settings {
             Some(ListenAddress::At(address)) if http.is_some() => Some(address),
             _ => None,
         };
-        let open = [Some(self.resp), self.resp_cluster, self.clients.resp_tls, http, https]
-            .into_iter()
-            .flatten()
-            .find(|address| !address.ip().to_canonical().is_loopback());
+        let open = [
+            Some(self.resp),
+            self.resp_cluster,
+            self.clients.resp_sentinel,
+            self.clients.resp_tls,
+            http,
+            https,
+        ]
+        .into_iter()
+        .flatten()
+        .find(|address| !address.ip().to_canonical().is_loopback());
         if let ListenAddress::At(line) = self.line
             && !line.ip().to_canonical().is_loopback()
             && !self.unprotected

@@ -108,9 +108,31 @@ pub(crate) struct ClientSettings {
     #[arg(long, env = "MNEMON_SENTINEL", value_name = "NAME")]
     sentinel: Option<String>,
 
+    /// Listen address that answers as a sentinel, so that all nodes name the same master [default: none].
+    #[arg(long, env = "MNEMON_RESP_SENTINEL", value_name = "ADDR", value_parser = address, requires = "sentinel")]
+    pub(crate) resp_sentinel: Option<SocketAddr>,
+
+    /// Address at which Sentinel clients reach --resp [default: the host of the cluster address].
+    #[arg(long, env = "MNEMON_ANNOUNCE_RESP", value_name = "HOST:PORT", value_parser = announced, requires = "sentinel")]
+    announce_resp: Option<(String, u16)>,
+
+    /// Address at which Sentinel clients reach --resp-sentinel [default: the announced host of --resp].
+    #[arg(long, env = "MNEMON_ANNOUNCE_SENTINEL", value_name = "HOST:PORT", value_parser = announced, requires = "resp_sentinel")]
+    announce_sentinel: Option<(String, u16)>,
+
     /// Close a Redis client's connection instead of replying NOQUORUM or OUTCOMEUNKNOWN, so that its library retries.
     #[arg(long, env = "MNEMON_DISCONNECT_ON_OUTAGE")]
     disconnect_on_outage: bool,
+}
+
+fn announced(text: &str) -> Result<(String, u16), String> {
+    let (host, port) = text.rsplit_once(':').unwrap_or_default();
+    match (host.trim_matches(['[', ']']), port.parse()) {
+        (host, Ok(port @ 1..)) if !host.is_empty() && !host.contains(char::is_whitespace) => {
+            Ok((host.to_owned(), port))
+        }
+        _ => Err("expected a host and a port, such as cache-1.example.com:7070".to_owned()),
+    }
 }
 
 /// Validates the text of a limit. It is parsed again when the node is built.
@@ -170,6 +192,13 @@ impl ClientSettings {
         }
         if let Some(name) = &self.sentinel {
             node = node.sentinel(name);
+        }
+        node = self.resp_sentinel.into_iter().fold(node, NodeBuilder::resp_sentinel);
+        if let Some((host, port)) = &self.announce_resp {
+            node = node.announce_resp(host, *port);
+        }
+        if let Some((host, port)) = &self.announce_sentinel {
+            node = node.announce_sentinel(host, *port);
         }
         if let Some(password) = &self.password {
             node = node.password(password);

@@ -48,6 +48,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
         let listeners = Listeners {
             resp: address,
             tls: node.tls_addr(),
+            sentinel: node.sentinel_addr(),
             http: node.http_addr(),
             https: node.https_addr(),
             line: node.line_addr(),
@@ -183,6 +184,7 @@ struct Listeners {
     resp: SocketAddr,
     /// The TLS address, which may equal `resp`.
     tls: Option<SocketAddr>,
+    sentinel: Option<SocketAddr>,
     http: Option<SocketAddr>,
     /// The HTTPS address, which may equal `http`.
     https: Option<SocketAddr>,
@@ -243,10 +245,11 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     let secure = if listeners.tls == Some(address) { " --tls" } else { "" };
     let login = if listeners.protected { " --askpass" } else { "" };
     let tls = listeners.tls.map_or_else(String::new, |tls| format!("  TLS      {tls}\n"));
+    let sentinel = listeners.sentinel.map_or_else(String::new, |at| format!("  Sentinel {at}\n"));
     let mut text = format!(
         "Mnemon {version}, node {name}, {state}\n\
          \x20 RESP     {address}\n\
-         {tls}\
+         {tls}{sentinel}\
          \x20 connect  redis-cli{host} -p {port}{secure}{login}\n\
          {http}{line}{cluster}{erlang}\
          \x20 data     {data}\n"
@@ -284,6 +287,7 @@ mod tests {
                 &Listeners {
                     resp: address,
                     tls: None,
+                    sentinel: None,
                     http,
                     https: None,
                     line: None,
@@ -317,6 +321,7 @@ mod tests {
             &Listeners {
                 resp,
                 tls: Some(resp),
+                sentinel: None,
                 http: Some(http),
                 https: Some(http),
                 line: None,

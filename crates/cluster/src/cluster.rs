@@ -254,7 +254,7 @@ impl Cluster {
         if server.cluster_port().is_some() {
             self.tasks.add("client-ports", &Arc::downgrade(services), client_ports::follow);
         }
-        if server.sentinel_port().is_some() {
+        if server.sentinel_report().is_some() {
             self.tasks.add("sentinel", &Arc::downgrade(&self.tables), sentinel::watch);
         }
     }

@@ -11,8 +11,8 @@ pub trait ClientServer: Send + Sync {
     /// The port for Redis Cluster clients, if there is one.
     fn cluster_port(&self) -> Option<u16>;
 
-    /// The port for Sentinel clients, if there is one.
-    fn sentinel_port(&self) -> Option<u16>;
+    /// The ordinary port and a report for the servers of the other nodes, if it answers Sentinel clients.
+    fn sentinel_report(&self) -> Option<(u16, Vec<u8>)>;
 
     /// Runs forwarded commands, and returns their encoded replies. Returns `None` if it has not run them.
     fn serve<'f>(
@@ -22,8 +22,9 @@ pub trait ClientServer: Send + Sync {
         max_bytes: usize,
     ) -> BoxFuture<'f, Option<Vec<u8>>>;
 
-    /// Receives the nodes that Sentinel clients can use, and whether this node is cut off from the majority.
-    fn set_sentinel_nodes(&self, nodes: Vec<ClientAddress>, is_cut_off: bool);
+    /// Receives the running nodes that answer Sentinel clients, each with its report, and whether this node is cut off
+    /// from the majority.
+    fn set_sentinel_nodes(&self, nodes: Vec<(ClientAddress, Vec<u8>)>, is_cut_off: bool);
 }
 
 /// Where clients reach a node.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mnemon_cluster::Cluster;
 use mnemon_otp::ChildSpec;
-use mnemon_resp::{Host, Server, ServerConfig, Settings};
+use mnemon_resp::{Host, SentinelSettings, Server, ServerConfig, Settings};
 use mnemon_table::Catalog;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -43,6 +43,8 @@ impl Clients {
             bounds,
             keyspace_events,
             sentinel,
+            sentinel_address,
+            announced: [announced, announced_sentinel],
             cluster_address,
         } = settings;
         let Some(addr) = address else {
@@ -59,7 +61,13 @@ impl Clients {
             tls,
             bounds,
             keyspace_events,
-            sentinel,
+            sentinel: sentinel.map(|name| SentinelSettings {
+                name,
+                port: None,
+                announced,
+                announced_sentinel,
+            }),
+            sentinel_addr: sentinel_address,
             cluster_addr: cluster_address,
             ..defaults
         };

@@ -221,6 +221,12 @@ impl Node {
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.servers.clients.server().as_ref().and_then(Server::tls_addr)
     }
+
+    /// The address that answers as a sentinel, if enabled.
+    #[must_use]
+    pub fn sentinel_addr(&self) -> Option<SocketAddr> {
+        self.servers.clients.server().as_ref().and_then(Server::sentinel_addr)
+    }
 }
 
 #[cfg(feature = "http")]

@@ -34,7 +34,7 @@ mod replication;
 pub(crate) mod request;
 mod scan;
 pub(crate) mod script;
-mod sentinel;
+pub(crate) mod sentinel;
 mod server;
 mod set;
 mod slowlog;
@@ -66,7 +66,7 @@ pub(crate) use plan::{
     Target,
 };
 pub(crate) use record::table as named_table;
-pub(crate) use request::{Request, aside};
+pub(crate) use request::Request;
 pub(crate) use splitting::Splitting;
 pub(crate) use subscription::{event_answer, event_message, table_dropped_message};
 pub(crate) use table::{COMMANDS, START_IDS};

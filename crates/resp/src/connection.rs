@@ -32,7 +32,7 @@ use crate::host::Host;
 use crate::limit::Limit;
 use crate::protocol::{Limits, Parser, Progress};
 use crate::server::ConnectionSlot;
-use crate::session::{CatchUpFuture, Execution, PendingReply, Session};
+use crate::session::{CatchUpFuture, Execution, Mode, PendingReply, Session};
 use crate::stats::ThreadStats;
 use command_timer::{CommandTimer, PendingTiming};
 use delivery::{EncodeResult, put};
@@ -123,9 +123,10 @@ enum BatchEnd {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Serves this client as a Redis Cluster node.
-    pub(crate) fn speak_cluster(&mut self) {
-        self.session.speak_cluster();
+    /// Serves this client as another kind of Redis server.
+    pub(crate) fn in_mode(mut self, mode: Mode) -> Self {
+        self.session.set_mode(mode);
+        self
     }
 
     /// `ends` holds the client's address and the server address that it connected to.
@@ -219,11 +220,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 BatchEnd::Later(answering, slow) => {
                     let mut answers =
                         VecDeque::from([InFlightReply { answering: Either::Right(answering), slow }]);
-                    if self.session.take_proposed() {
+                    let is_pipelined = self.session.take_proposed();
+                    if is_pipelined {
                         self.run_pipelined(&mut answers).await?;
                     }
                     while let Some(InFlightReply { answering, slow }) = answers.pop_front() {
-                        let first = self.wait_for(answering, slow).await?;
+                        let first = self.wait_for(answering, slow, !is_pipelined).await?;
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };

@@ -22,6 +22,7 @@ use crate::broker::Broker;
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::lanes::Lanes;
+use crate::long_work::LongWork;
 use crate::memory::MemoryWatch;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
@@ -29,7 +30,7 @@ use crate::random_source::RandomSource;
 use crate::routing::{Outbox, RoutedTransaction};
 use crate::script::Scripts;
 use crate::script::batch::Batches;
-use crate::sentinel::Sentinel;
+use crate::sentinel::{Sentinel, SentinelSettings};
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
 use crate::tracking::Tracker;
@@ -53,8 +54,8 @@ pub struct Settings {
     pub bounds: Bounds,
     /// The keyspace events that are initially enabled.
     pub keyspace_events: KeyspaceEvents,
-    /// The master name under which Sentinel clients find the server. Default none.
-    pub sentinel: Option<String>,
+    /// How Sentinel clients find the server. Default none.
+    pub sentinel: Option<SentinelSettings>,
 }
 
 impl Default for Settings {
@@ -123,6 +124,7 @@ pub struct Host {
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
     pub(crate) batches: Batches,
+    pub(crate) long_work: LongWork,
     /// The lanes of commands that use several groups.
     pub(crate) cross_group_lanes: Lanes<Arc<RoutedTransaction>>,
     /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
@@ -170,10 +172,11 @@ impl Host {
             slowlog: SlowLog::default(),
             monitors: Monitors::default(),
             tracker: Tracker::default(),
-            sentinel: settings.sentinel.map(|name| Sentinel { name, view: Default::default() }),
+            sentinel: settings.sentinel.map(Sentinel::new),
             pause: Pause::default(),
             scripts: Scripts::default(),
             batches: Batches::default(),
+            long_work: LongWork::new(settings.threads),
             cross_group_lanes: Lanes::default(),
             started_ms: now_ms,
             heartbeat_ms: AtomicU64::new(now_ms),

@@ -1,45 +1,158 @@
-//! Failover for Sentinel clients. Any node serves all data, so each names itself as the master while it has a quorum.
+//! Failover for Sentinel clients.
+//!
+//! Any node serves all data. With a Sentinel port, all nodes name the one that has been ready for longest as the master, so
+//! the master changes only when it fails. Without one, each ready node names itself.
 
 use mnemon_channels::{Audience as _, Kind};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use crate::client_handle::CloseReason;
 use crate::host::{ClusterNode, Host};
 
+/// A host and a port.
+pub type Endpoint = (String, u16);
+
+/// The settings for Sentinel clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SentinelSettings {
+    /// The name under which clients ask for the master.
+    pub name: String,
+    /// The port that answers as a sentinel.
+    pub port: Option<u16>,
+    /// Where clients reach the ordinary port, if not at the host of the cluster address.
+    pub announced: Option<Endpoint>,
+    /// Likewise for the Sentinel port.
+    pub announced_sentinel: Option<Endpoint>,
+}
+
 /// What a node knows about the nodes that Sentinel clients can use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SentinelView {
-    /// The nodes that answer, including this one, with their ordinary RESP ports. Empty outside a cluster.
-    pub nodes: Vec<ClusterNode>,
+    /// The nodes that answer, including this one, with their ordinary RESP ports and their
+    /// [reports](Host::sentinel_report). Below format level 18, the reports are empty.
+    pub nodes: Vec<(ClusterNode, Vec<u8>)>,
     /// Whether this node is separated from the majority.
     pub is_cut_off: bool,
+    /// Whether it can serve clients otherwise.
+    pub is_ready: bool,
+}
+
+/// What a node tells the others about itself.
+#[derive(Serialize, Deserialize)]
+struct Report {
+    ready_since_ms: Option<u64>,
+    sentinel_port: Option<u16>,
+    announced: Option<Endpoint>,
+    announced_sentinel: Option<Endpoint>,
+}
+
+/// A node as Sentinel clients see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Instance {
+    pub(crate) id: String,
+    pub(crate) address: Endpoint,
+    /// Where it answers `SENTINEL`.
+    pub(crate) sentinel: Endpoint,
+    pub(crate) is_this: bool,
 }
 
 pub(crate) struct Sentinel {
-    /// The name under which clients ask for the master.
-    pub(crate) name: String,
-    pub(crate) view: Mutex<SentinelView>,
+    pub(crate) settings: SentinelSettings,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The ready nodes, starting with the one that has been ready for longest. Empty while this node is cut off.
+    ready: Vec<Instance>,
+    ready_since_ms: Option<u64>,
+    is_cut_off: bool,
+    /// The last master that was known.
+    master: Option<Instance>,
+}
+
+impl Sentinel {
+    pub(crate) fn new(settings: SentinelSettings) -> Self {
+        Self { settings, state: Mutex::default() }
+    }
+
+    /// The ready nodes of a cluster, starting with the master, and whether this node is ready.
+    pub(crate) fn ready_nodes(&self) -> (Vec<Instance>, bool) {
+        let state = self.state.lock();
+        (state.ready.clone(), state.ready_since_ms.is_some())
+    }
+}
+
+/// The node and the time since which it has been ready, unless it is not.
+fn ready_instance((node, report): &(ClusterNode, Vec<u8>)) -> Option<(u64, Instance)> {
+    let unknown =
+        Report { ready_since_ms: Some(0), sentinel_port: None, announced: None, announced_sentinel: None };
+    let report = postcard::from_bytes(report).unwrap_or(unknown);
+    let address = report.announced.unwrap_or_else(|| (node.host.clone(), node.port));
+    let at_port = |port| report.announced_sentinel.unwrap_or_else(|| (address.0.clone(), port));
+    let sentinel = report.sentinel_port.map_or_else(|| address.clone(), at_port);
+    Some((report.ready_since_ms?, Instance { id: node.id.clone(), address, sentinel, is_this: node.is_this }))
 }
 
 impl Host {
-    /// The port that Sentinel clients use, if the node answers them.
+    /// The ordinary port and an encoded report for the other nodes, if this node answers Sentinel clients.
     #[must_use]
-    pub fn sentinel_port(&self) -> Option<u16> {
-        self.sentinel.as_ref().map(|_| self.addr.port())
+    pub fn sentinel_report(&self) -> Option<(u16, Vec<u8>)> {
+        let Sentinel { settings, state } = self.sentinel.as_ref()?;
+        let SentinelSettings { port: sentinel_port, announced, announced_sentinel, .. } = settings.clone();
+        let report = Report {
+            ready_since_ms: state.lock().ready_since_ms,
+            sentinel_port,
+            announced,
+            announced_sentinel,
+        };
+        Some((self.addr.port(), postcard::to_stdvec(&report).ok()?))
+    }
+
+    /// The master, if this node has a Sentinel port and therefore calls itself a replica of another.
+    pub(crate) fn replica_of(&self) -> Option<Endpoint> {
+        let sentinel = self.sentinel.as_ref().filter(|sentinel| sentinel.settings.port.is_some())?;
+        sentinel
+            .state
+            .lock()
+            .ready
+            .first()
+            .filter(|master| !master.is_this)
+            .map(|master| master.address.clone())
     }
 
     /// Updates the view, and makes the clients of a node that has become unusable look for another.
     pub fn set_sentinel_view(&self, view: &SentinelView) {
-        let Some(Sentinel { name, view: current }) = &self.sentinel else { return };
-        let before = std::mem::replace(&mut *current.lock(), view.clone());
-        if view.is_cut_off && !before.is_cut_off {
+        let Some(Sentinel { settings, state }) = &self.sentinel else { return };
+        let mut ready = Vec::from_iter(view.nodes.iter().filter_map(ready_instance));
+        ready.retain(|(_, node)| !view.is_cut_off && (view.is_ready || !node.is_this));
+        ready.sort_by(|(one, first), (other, second)| (one, &first.id).cmp(&(other, &second.id)));
+        let mut state = state.lock();
+        state.ready = ready.into_iter().map(|(_, node)| node).collect();
+        state.ready_since_ms =
+            state.ready_since_ms.or(Some(self.now_ms())).filter(|_| view.is_ready && !view.is_cut_off);
+        if !std::mem::replace(&mut state.is_cut_off, view.is_cut_off) && view.is_cut_off {
             tracing::warn!("cannot reach a majority; disconnecting Redis clients so that they fail over");
             self.client_registry.iter().for_each(|client| client.order(CloseReason::Outage));
         }
-        let Some(own) = view.nodes.iter().find(|node| node.is_this && !view.is_cut_off) else { return };
-        for lost in before.nodes.iter().filter(|node| !view.nodes.contains(node)) {
-            let switch = format!("{name} {} {} {} {}", lost.host, lost.port, own.host, own.port);
+        // Clients reconnect and resend their writes when they get this message, so only the loss of their master causes it.
+        if let Some(new) = state.ready.first().cloned().filter(|_| settings.port.is_some())
+            && let Some(old) = state.master.replace(new.clone())
+            && state.ready.iter().all(|node| node.id != old.id)
+        {
+            let ((old_host, old_port), (host, port)) = (old.address, new.address);
+            let switch = format!("{} {old_host} {old_port} {host} {port}", settings.name);
+            drop(state);
             self.deliver(Kind::Channel, b"+switch-master", switch.as_bytes());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_encoding_is_pinned() {
+        mnemon_testkit::formats::pin_postcard::<super::Report>("sentinel_report");
     }
 }

@@ -28,6 +28,8 @@ use crate::error::RespError;
 use crate::host::{Host, Settings};
 use crate::keyspace::KeyspaceEvents;
 use crate::protocol::Limits;
+use crate::sentinel::SentinelSettings;
+use crate::session::Mode;
 use crate::users::UserSpec;
 use acceptor::Transport;
 pub(crate) use connection_slot::ConnectionSlot;
@@ -58,8 +60,10 @@ pub struct ServerConfig {
     pub bounds: Bounds,
     /// The enabled keyspace events, which `CONFIG SET notify-keyspace-events` can change. Default none.
     pub keyspace_events: KeyspaceEvents,
-    /// The master name under which Sentinel clients find the server. Default none.
-    pub sentinel: Option<String>,
+    /// How Sentinel clients find the server. The port is that of `sentinel_addr`. Default none.
+    pub sentinel: Option<SentinelSettings>,
+    /// The address that answers as a sentinel. Default none.
+    pub sentinel_addr: Option<SocketAddr>,
     /// Limits for one request. Argument and request lengths are taken from `bounds`.
     pub limits: Limits,
 }
@@ -76,6 +80,7 @@ impl Default for ServerConfig {
             bounds: Bounds::default(),
             keyspace_events: KeyspaceEvents::default(),
             sentinel: None,
+            sentinel_addr: None,
             limits: Limits::default(),
         }
     }
@@ -108,6 +113,7 @@ pub struct Server {
     addr: SocketAddr,
     tls_addr: Option<SocketAddr>,
     cluster_addr: Option<SocketAddr>,
+    sentinel_addr: Option<SocketAddr>,
     host: Arc<Host>,
     stop: watch::Sender<bool>,
     threads: Vec<JoinHandle<()>>,
@@ -161,21 +167,19 @@ impl Server {
         let secure_addr = config.tls.as_ref().and_then(|tls| tls.addr);
         let (listener, addr) = listen(config.addr)?;
         let is_secure = tls.is_some() && secure_addr.is_none();
-        let mut open_listeners = vec![(listener, if is_secure { Transport::Tls } else { Transport::Plain })];
-        let mut tls_addr = tls.as_ref().map(|_| addr);
-        if let Some(secure) = secure_addr {
-            let (listener, addr) = listen(secure)?;
-            open_listeners.push((listener, Transport::Tls));
-            tls_addr = Some(addr);
-        }
-        let mut cluster_addr = None;
-        if let Some(wanted) = config.cluster_addr {
-            let (listener, addr) = listen(wanted)?;
-            open_listeners.push((listener, Transport::Cluster));
-            cluster_addr = Some(addr);
-        }
+        let mut open_listeners = vec![(listener, Transport { is_secure, mode: Mode::Standalone })];
+        let mut listen_at = |wanted: Option<SocketAddr>, is_secure, mode| {
+            let Some((listener, addr)) = wanted.map(listen).transpose()? else { return Ok(None) };
+            open_listeners.push((listener, Transport { is_secure, mode }));
+            Ok::<_, RespError>(Some(addr))
+        };
+        let tls_addr = listen_at(secure_addr, true, Mode::Standalone)?.or(tls.as_ref().map(|_| addr));
+        let cluster_addr = listen_at(config.cluster_addr, false, Mode::Cluster)?;
+        let sentinel_addr = listen_at(config.sentinel_addr, is_secure, Mode::Sentinel)?;
         let count = config.threads.max(1);
         let ServerConfig { password, users, bounds, keyspace_events, sentinel, limits, .. } = config;
+        let sentinel =
+            sentinel.map(|of| SentinelSettings { port: sentinel_addr.map(|addr| addr.port()), ..of });
         let settings = Settings { addr, password, users, threads: count, bounds, keyspace_events, sentinel };
         let host = Arc::new(Host::new(catalog, settings));
         let (stop, stopped) = watch::channel(false);
@@ -194,7 +198,7 @@ impl Server {
             // A send fails only if the thread has already exited, which `is_serving` reports.
             drop(given.send(plan.clone()));
         }
-        Ok(Self { addr, tls_addr, cluster_addr, host, stop, threads, ended, plan })
+        Ok(Self { addr, tls_addr, cluster_addr, sentinel_addr, host, stop, threads, ended, plan })
     }
 
     /// The server's supervision tree, as a child specification. Its processes run on the server's own I/O
@@ -215,6 +219,12 @@ impl Server {
     #[must_use]
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.tls_addr
+    }
+
+    /// The address that answers as a sentinel, if enabled.
+    #[must_use]
+    pub fn sentinel_addr(&self) -> Option<SocketAddr> {
+        self.sentinel_addr
     }
 
     /// The address for Redis Cluster clients, if enabled.

@@ -9,6 +9,7 @@ mod authorization;
 mod backpressure;
 mod batching;
 mod cached_clock;
+mod commit_size;
 mod exec;
 mod following;
 mod freshness;
@@ -42,10 +43,12 @@ use std::task::Waker;
 
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
+use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_table::{SubscriptionStart, Table};
 
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
+use crate::command::sentinel::SENTINEL_COMMANDS;
 use crate::command::{self, Command, Context, Family, Found, Run, flag};
 use crate::error_reply;
 use crate::failure::Failure;
@@ -74,6 +77,7 @@ use rejected_commands::check_subcommand;
 pub(crate) use reply_mode::ReplyMode;
 pub(crate) use scripts::ScriptContext;
 use settling::{settle_many, settle_one};
+pub(crate) use state::Mode;
 pub(crate) use waiting::blocking_timeout;
 use watching::Watches;
 
@@ -150,6 +154,8 @@ pub struct Session {
     tracked: Option<TrackedCall>,
     /// Whether the client is using the Redis Cluster protocol.
     speaks_cluster: bool,
+    /// Whether the client uses the Sentinel port.
+    is_sentinel: bool,
     version: Version,
     authenticated: bool,
     /// Whether commands need extra checks before they run. See [`Self::intercept`].
@@ -223,6 +229,7 @@ impl Session {
             script_user: None,
             tracked: None,
             speaks_cluster: false,
+            is_sentinel: false,
             queue: None,
             return_to: None,
             watches: Watches::default(),
@@ -320,6 +327,12 @@ impl Session {
         {
             return Execution::Done(answer);
         }
+        if args.extent() > MAX_COMMIT_BYTES
+            && let Some(refusal) =
+                commit_size::refusal(&context(&self.host, &self.database), [(command, args, self.number)])
+        {
+            return Execution::Done(refusal);
+        }
         if let Some(behind) = self.await_turn(command, args) {
             return behind;
         }
@@ -393,6 +406,10 @@ impl Session {
     #[cold]
     fn intercept(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         self.restore_if_rejected();
+        if self.is_sentinel && !SENTINEL_COMMANDS.contains(&command.name) {
+            let text = "ERR this is the Sentinel port; send other commands to the address of the master";
+            return Some(self.refuse_answer(command, Answer::error(text)));
+        }
         if !self.authenticated && !command.has(flag::NO_AUTH) {
             return Some(self.refuse_answer(command, Answer::error("NOAUTH Authentication required.")));
         }

@@ -5,6 +5,7 @@ mod admin;
 mod backup_handler;
 mod batch;
 mod boxed;
+mod cancellation;
 mod catalog;
 pub mod diagnostics;
 mod directory;
@@ -43,6 +44,7 @@ pub use admin::{
 };
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
 pub use batch::epoch_checks;
+pub use cancellation::CancelOnDrop;
 pub use catalog::{Catalog, Maintenance, TableDamage, TableLoading};
 pub use directory::{
     DATABASES, DefaultStorage, Directory, DirectoryWriter, EventualPartition, Groups, PARTITIONS_MAX,

@@ -1,11 +1,15 @@
 //! What Redis clients see when their node is killed or loses its quorum.
 
+use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
+use redis::sentinel::Sentinel;
 use redis::{Value, cmd};
 
 use crate::cluster::{Cluster, ask, refusal};
+use crate::crash::connect;
 use crate::process::wait_until;
 use crate::spring::python;
 
@@ -32,6 +36,58 @@ fn expect_clients_on(cluster: &Cluster, programs: &mut [Child], nodes: &[usize],
     }
 }
 
+/// Starts redis-py and ioredis with these sentinels.
+#[cfg(test)]
+fn sentinel_clients(modules: OsString, ports: [u16; 3]) -> [Child; 2] {
+    let mut node = Command::new("node");
+    node.env("NODE_PATH", modules).args(["-e", include_str!("failover.js"), "--"]);
+    [python(include_str!("failover.py")), node].map(|mut program| {
+        program
+            .args(ports.map(|port| port.to_string()))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap()
+    })
+}
+
+#[test]
+fn the_sentinel_ports_name_one_master_until_it_fails() {
+    let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
+        return println!("skipped: MNEMON_NODE_MODULES is not set");
+    };
+    let mut cluster =
+        three_nodes("sentinel-port", &["--lab", "--sentinel", "shop", "--resp-sentinel", "127.0.0.1:0"]);
+    let ports = [0, 1, 2].map(|at| cluster.node(at).address().port());
+    let addresses: [SocketAddr; 3] = [0, 1, 2].map(|at| {
+        let line = cluster.node(at).banner().lines().find_map(|line| line.trim().strip_prefix("Sentinel "));
+        line.unwrap().parse().unwrap()
+    });
+    let mut sentinels = addresses.map(|address| Sentinel::build(vec![format!("redis://{address}")]).unwrap());
+    // The library checks the roles of the sentinel, the master and the replicas.
+    let mut layout = |at: usize| {
+        let node = |client: &redis::Client| {
+            let address = client.get_connection_info().addr().to_string();
+            ports.iter().position(|port| address == format!("127.0.0.1:{port}")).unwrap()
+        };
+        let master = node(&sentinels[at].master_for("shop", None).ok()?);
+        Some((master, Vec::from_iter(sentinels[at].get_replica_clients("shop", None).ok()?.iter().map(node))))
+    };
+    wait_until(|| (0..3).all(|at| layout(at) == Some((0, vec![1, 2]))));
+    assert!(refusal(&mut connect(addresses[0]).unwrap(), &["GET", "k"]).contains("Sentinel port"));
+    let mut programs = sentinel_clients(modules, addresses.map(|address| address.port()));
+    expect_clients_on(&cluster, &mut programs, &[0], "first");
+
+    cluster.cut(0, &[1, 2], false);
+    expect_clients_on(&cluster, &mut programs, &[1], "cut");
+    cluster.cut(0, &[], false);
+    wait_until(|| (0..3).all(|at| layout(at) == Some((1, vec![2, 0]))));
+    cluster.kill(1);
+    wait_until(|| [0, 2].into_iter().all(|at| layout(at) == Some((2, vec![0]))));
+    expect_clients_on(&cluster, &mut programs, &[2], "killed");
+    programs.into_iter().for_each(|program| assert!(program.wait_with_output().unwrap().status.success()));
+}
+
 #[test]
 fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
     let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
@@ -44,12 +100,7 @@ fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
     };
     wait_until(|| knows_all(0));
     assert!(refusal(&mut cluster.client(0), &["SENTINEL", "MASTER", "other"]).contains("No such master"));
-    let ports = [0, 1, 2].map(|at| cluster.node(at).address().port().to_string());
-    let mut node = Command::new("node");
-    node.env("NODE_PATH", modules).args(["-e", include_str!("failover.js"), "--"]);
-    let mut programs = [python(include_str!("failover.py")), node].map(|mut program| {
-        program.args(&ports).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
-    });
+    let mut programs = sentinel_clients(modules, [0, 1, 2].map(|at| cluster.node(at).address().port()));
     expect_clients_on(&cluster, &mut programs, &[0], "cached");
     expect_clients_on(&cluster, &mut programs, &[0], "invalidated");
 

@@ -98,6 +98,8 @@ pub(crate) enum Request {
     Stalled,
     /// Make the sender the leader of a group, if it has caught up. Sent from format level 18 on.
     HandOver { group: u32 },
+    /// Like `SentinelPort`, with the server's report. Sent from format level 18 on.
+    SentinelReport,
 }
 
 impl Request {
@@ -159,6 +161,8 @@ pub(crate) enum Reply {
     FormatLevel(FormatLevel),
     /// The reply to [`Request::Hears`].
     Heard(bool),
+    /// The reply to [`Request::SentinelReport`].
+    SentinelReport(Option<(u16, ByteBuf)>),
 }
 
 /// Subscriber counts of the sending node.

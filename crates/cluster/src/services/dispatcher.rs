@@ -10,7 +10,7 @@ use mnemon_store::Replica as _;
 use mnemon_table::{Catalog, TableError};
 
 use super::read_hints::{READ_HINTS, receive_read_hints};
-use super::{Services, forwarding, subscribers};
+use super::{Services, forwarding, sentinel, subscribers};
 use crate::eventual;
 use crate::membership::changes::{admit, admit_to_group, remove, remove_node};
 use crate::membership::standing;
@@ -91,8 +91,8 @@ impl Handler for Dispatcher {
                 Some(Request::ClientPort) => {
                     Reply::ClientPort(services.clients().and_then(|server| server.cluster_port()))
                 }
-                Some(Request::SentinelPort) => {
-                    Reply::ClientPort(services.clients().and_then(|server| server.sentinel_port()))
+                Some(request @ (Request::SentinelPort | Request::SentinelReport)) => {
+                    sentinel::answer(services, &request)
                 }
                 Some(Request::Subscribers(report)) => {
                     subscribers::receive(&services.pubsub, from.node, &report)

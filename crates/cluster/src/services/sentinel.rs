@@ -4,7 +4,9 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use mnemon_control::FormatLevel;
 use mnemon_links::NodeId;
+use mnemon_table::ClusterView as _;
 use tokio::time::{sleep, timeout};
 
 use super::Services;
@@ -28,24 +30,41 @@ pub(crate) async fn watch(tables: Weak<ClusterTables>) {
     }
 }
 
-async fn look(tables: &ClusterTables) -> (Vec<ClientAddress>, bool) {
-    let (peers, members) = (&tables.controller.peers, tables.controller.copies.members());
-    let asking = join_all(members.iter().map(|member| ask(&tables.controller.services, NodeId(member.node))));
+async fn look(tables: &ClusterTables) -> (Vec<(ClientAddress, Vec<u8>)>, bool) {
+    let (controller, members) = (&tables.controller, tables.controller.copies.members());
+    let has_reports = tables.format_level() >= FormatLevel::SENTINEL_REPORTS;
+    let request = if has_reports { Request::SentinelReport } else { Request::SentinelPort };
+    let asking =
+        join_all(members.iter().map(|member| ask(&controller.services, NodeId(member.node), &request)));
     let (replies, read) =
-        tokio::join!(asking, timeout(ANSWER_WITHIN, tables.controller.catalog.router().catch_up_on_tables()));
+        tokio::join!(asking, timeout(ANSWER_WITHIN, controller.catalog.router().catch_up_on_tables()));
     // A read also fails during an election, and the voters may be a minority of the members.
     let is_cut_off = !matches!(read, Ok(Ok(()))) && replies.iter().flatten().count() * 2 <= members.len();
-    let nodes = members.iter().zip(replies).filter_map(|(member, reply)| match reply? {
-        Reply::ClientPort(port) => Some(client_address(member, port?, peers.own())),
-        _ => None,
+    let running =
+        members.iter().zip(replies).filter(|(member, _)| !controller.peers.stopping.has(NodeId(member.node)));
+    let nodes = running.filter_map(|(member, reply)| {
+        let (port, report) = match reply? {
+            Reply::ClientPort(port) => (port?, Vec::new()),
+            Reply::SentinelReport(report) => report.map(|(port, report)| (port, report.into_vec()))?,
+            _ => return None,
+        };
+        Some((client_address(member, port, controller.peers.own()), report))
     });
     (nodes.collect(), is_cut_off)
 }
 
-async fn ask(services: &Services, node: NodeId) -> Option<Reply> {
-    let peers = &services.peers;
-    if node == peers.own() {
-        return Some(Reply::ClientPort(services.clients().and_then(|server| server.sentinel_port())));
+async fn ask(services: &Services, node: NodeId, request: &Request) -> Option<Reply> {
+    if node == services.peers.own() {
+        return Some(answer(services, request));
     }
-    decode(&peers.links().call(node, encode(&Request::SentinelPort), ANSWER_WITHIN).await.ok()?)
+    decode(&services.peers.links().call(node, encode(request), ANSWER_WITHIN).await.ok()?)
+}
+
+/// Replies to [`Request::SentinelReport`] or [`Request::SentinelPort`].
+pub(crate) fn answer(services: &Services, request: &Request) -> Reply {
+    let report = services.clients().and_then(|server| server.sentinel_report());
+    match request {
+        Request::SentinelReport => Reply::SentinelReport(report.map(|(port, report)| (port, report.into()))),
+        _ => Reply::ClientPort(report.map(|(port, _)| port)),
+    }
 }

@@ -137,6 +137,25 @@ impl NodeBuilder {
     pub fn sentinel(self, name: impl Into<String>) -> Self {
         Self(self.0.sentinel(name))
     }
+
+    /// Answers as a sentinel on this address. All nodes then name the same master, and the others call themselves its
+    /// replicas. Requires [`sentinel`](Self::sentinel). Default: none.
+    #[cfg(feature = "cluster")]
+    pub fn resp_sentinel(self, address: SocketAddr) -> Self {
+        Self(self.0.resp_sentinel(address))
+    }
+
+    /// The address at which Sentinel clients reach [`resp`](Self::resp), if they cannot use the host of the cluster address.
+    #[cfg(feature = "cluster")]
+    pub fn announce_resp(self, host: impl Into<String>, port: u16) -> Self {
+        Self(self.0.announce_resp(host, port))
+    }
+
+    /// Like [`announce_resp`](Self::announce_resp), for [`resp_sentinel`](Self::resp_sentinel).
+    #[cfg(feature = "cluster")]
+    pub fn announce_sentinel(self, host: impl Into<String>, port: u16) -> Self {
+        Self(self.0.announce_sentinel(host, port))
+    }
 }
 
 impl Node {

@@ -180,6 +180,8 @@ pub(super) struct Addresses {
     resp: Option<SocketAddr>,
     #[cfg(feature = "resp")]
     tls: Option<SocketAddr>,
+    #[cfg(feature = "resp")]
+    sentinel: Option<SocketAddr>,
     #[cfg(feature = "http")]
     http: Option<SocketAddr>,
     #[cfg(feature = "http")]
@@ -203,6 +205,8 @@ impl Addresses {
             resp: node.resp_addr(),
             #[cfg(feature = "resp")]
             tls: node.tls_addr(),
+            #[cfg(feature = "resp")]
+            sentinel: node.sentinel_addr(),
             #[cfg(feature = "http")]
             http: node.http_addr(),
             #[cfg(feature = "http")]
@@ -229,6 +233,12 @@ impl Node {
     #[must_use]
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.addresses().tls
+    }
+
+    /// The bound address of the Sentinel port, or `None` if there is none.
+    #[must_use]
+    pub fn sentinel_addr(&self) -> Option<SocketAddr> {
+        self.addresses().sentinel
     }
 }
 

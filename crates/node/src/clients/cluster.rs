@@ -28,20 +28,14 @@ impl ClusterLink {
     }
 }
 
-fn redis_nodes(nodes: Vec<ClientAddress>) -> Vec<ClusterNode> {
-    let convert = |ClientAddress { node, host, port, is_this }| ClusterNode {
-        id: format!("{node:032x}00000000"),
-        host,
-        port,
-        is_this,
-    };
-    nodes.into_iter().map(convert).collect()
+fn redis_node(ClientAddress { node, host, port, is_this }: ClientAddress) -> ClusterNode {
+    ClusterNode { id: format!("{node:032x}00000000"), host, port, is_this }
 }
 
 impl Topology for ClusterLink {
     fn map(&self, tables: &[String]) -> ClusterMap {
         let (nodes, holders) = self.cluster.client_map(tables);
-        ClusterMap { nodes: redis_nodes(nodes), holders }
+        ClusterMap { nodes: nodes.into_iter().map(redis_node).collect(), holders }
     }
 }
 
@@ -50,8 +44,8 @@ impl ClientServer for ClusterLink {
         self.cluster_port
     }
 
-    fn sentinel_port(&self) -> Option<u16> {
-        self.host.upgrade()?.sentinel_port()
+    fn sentinel_report(&self) -> Option<(u16, Vec<u8>)> {
+        self.host.upgrade()?.sentinel_report()
     }
 
     fn serve<'f>(
@@ -66,9 +60,12 @@ impl ClientServer for ClusterLink {
         }
     }
 
-    fn set_sentinel_nodes(&self, nodes: Vec<ClientAddress>, is_cut_off: bool) {
-        if let Some(host) = self.host.upgrade() {
-            host.set_sentinel_view(&SentinelView { nodes: redis_nodes(nodes), is_cut_off });
-        }
+    fn set_sentinel_nodes(&self, nodes: Vec<(ClientAddress, Vec<u8>)>, is_cut_off: bool) {
+        let Some(host) = self.host.upgrade() else { return };
+        let is_ready = nodes.iter().any(|(node, _)| node.is_this)
+            && self.cluster.failure().or_else(|| self.cluster.disc_failure()).is_none()
+            && host.catalog().loading().is_empty();
+        let nodes = nodes.into_iter().map(|(node, report)| (redis_node(node), report)).collect();
+        host.set_sentinel_view(&SentinelView { nodes, is_cut_off, is_ready });
     }
 }

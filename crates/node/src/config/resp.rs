@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use mnemon_resp::{Bounds, KeyspaceEvents, TlsSettings, UserSpec};
+use mnemon_resp::{Bounds, Endpoint, KeyspaceEvents, TlsSettings, UserSpec};
 
 use super::NodeBuilder;
 use super::checking::Checked;
@@ -18,6 +18,9 @@ pub(crate) struct RespSettings {
     pub(crate) bounds: Bounds,
     pub(crate) keyspace_events: KeyspaceEvents,
     pub(crate) sentinel: Option<String>,
+    pub(crate) sentinel_address: Option<SocketAddr>,
+    /// The addresses that Sentinel clients are given for the ordinary port and for the Sentinel port.
+    pub(crate) announced: [Option<Endpoint>; 2],
     /// The listen address for Redis Cluster clients.
     pub(crate) cluster_address: Option<SocketAddr>,
 }
@@ -36,6 +39,14 @@ impl RespSettings {
         }
         if self.sentinel.as_ref().is_some_and(|name| name.is_empty() || name.contains(char::is_whitespace)) {
             return Err(("sentinel", "the master name must be one word, such as mymaster".to_owned()));
+        }
+        if self.sentinel.is_none()
+            && (self.sentinel_address.is_some() || self.announced.iter().any(Option::is_some))
+        {
+            return Err((
+                "sentinel",
+                "a Sentinel port or an announced address requires a master name".to_owned(),
+            ));
         }
         users::check(self.password.as_deref(), &self.users)
     }
@@ -109,6 +120,28 @@ impl NodeBuilder {
     #[must_use]
     pub fn sentinel(mut self, name: impl Into<String>) -> Self {
         self.servers.clients.sentinel = Some(name.into());
+        self
+    }
+
+    /// Answers as a sentinel on this address. All nodes then name the same master, and the others call themselves its
+    /// replicas. Requires [`sentinel`](Self::sentinel). Default: none.
+    #[must_use]
+    pub fn resp_sentinel(mut self, address: SocketAddr) -> Self {
+        self.servers.clients.sentinel_address = Some(address);
+        self
+    }
+
+    /// The address at which Sentinel clients reach [`resp`](Self::resp), if they cannot use the host of the cluster address.
+    #[must_use]
+    pub fn announce_resp(mut self, host: impl Into<String>, port: u16) -> Self {
+        self.servers.clients.announced[0] = Some((host.into(), port));
+        self
+    }
+
+    /// Like [`announce_resp`](Self::announce_resp), for [`resp_sentinel`](Self::resp_sentinel).
+    #[must_use]
+    pub fn announce_sentinel(mut self, host: impl Into<String>, port: u16) -> Self {
+        self.servers.clients.announced[1] = Some((host.into(), port));
         self
     }
 

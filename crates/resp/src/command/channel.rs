@@ -9,7 +9,7 @@ use crate::command::entry::Subcommand;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{Session, table_of_channel};
+use crate::session::{Mode, Session, table_of_channel};
 
 /// The subcommands of `PUBSUB`.
 pub(super) const PUBSUB_SUBCOMMANDS: &[Subcommand] = &[
@@ -143,7 +143,7 @@ pub(super) fn spublish(host: &Host, args: Args<'_>) -> Answer {
 pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
     let host = session.host();
     // Redis Cluster clients ask every node and add up the replies.
-    let remote = (!session.speaks_cluster()).then_some(host.channels().remote());
+    let remote = (session.mode() != Mode::Cluster).then_some(host.channels().remote());
     let names = |kind: Kind, pattern: Option<&[u8]>| {
         let mut names = host.channels().names(kind, pattern);
         names.extend(remote.into_iter().flat_map(|remote| remote.names(kind, pattern)));

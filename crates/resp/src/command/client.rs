@@ -136,7 +136,7 @@ pub(super) fn client(session: &mut Session, args: Args<'_>) -> Answer {
 fn set_name(session: &mut Session, name: &[u8]) -> Answer {
     match check_name(name) {
         Ok(()) => {
-            session.set_name(name);
+            session.client_handle().set_name(name);
             Answer::OK
         }
         Err(refusal) => refusal,

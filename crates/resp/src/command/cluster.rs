@@ -13,7 +13,7 @@ use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
 use crate::host::{ClusterMap, ClusterNode};
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
+use crate::session::{Mode, Session};
 
 const DISABLED: Answer = Answer::error("ERR This instance has cluster support disabled");
 
@@ -43,7 +43,7 @@ pub(super) fn read_only(session: &mut Session, _: Args<'_>) -> Answer {
 
 /// `ASKING`
 pub(super) fn asking(session: &mut Session, _: Args<'_>) -> Answer {
-    if session.speaks_cluster() { Answer::OK } else { DISABLED }
+    if session.mode() == Mode::Cluster { Answer::OK } else { DISABLED }
 }
 
 /// `READWRITE`
@@ -94,7 +94,7 @@ fn number(number: usize) -> Reply {
 
 /// `CLUSTER` and its subcommands.
 pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
-    if !session.speaks_cluster() {
+    if session.mode() != Mode::Cluster {
         return DISABLED;
     }
     if is("KEYSLOT", arg(args, 1)) {

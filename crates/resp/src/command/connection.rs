@@ -5,7 +5,7 @@ use crate::command::argument::{self, arg, integer, is};
 use crate::command::client;
 use crate::error_reply;
 use crate::protocol::{Args, Reply, Version};
-use crate::session::{Execution, Session};
+use crate::session::{Execution, Mode, Session};
 
 /// The Redis version that the server reports. redis-py refuses client-side caching below 7.4.
 pub(crate) const REDIS_VERSION: &str = "7.4.0";
@@ -40,7 +40,9 @@ pub(crate) fn selected(args: Args<'_>) -> Result<usize, Answer> {
 /// `SELECT index`
 pub(super) fn select(session: &mut Session, args: Args<'_>) -> Answer {
     match selected(args) {
-        Ok(1..) if session.speaks_cluster() => Answer::error("ERR SELECT is not allowed in cluster mode"),
+        Ok(1..) if session.mode() == Mode::Cluster => {
+            Answer::error("ERR SELECT is not allowed in cluster mode")
+        }
         Ok(number) => {
             session.select(number);
             Answer::OK
@@ -76,7 +78,7 @@ pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
         );
     }
     if let Some(name) = greeting.name {
-        session.set_name(name);
+        session.client_handle().set_name(name);
     }
     if let Some(version) = greeting.version {
         session.set_version(version);
@@ -87,8 +89,8 @@ pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
         ("version", Reply::StaticBulk(REDIS_VERSION)),
         ("proto", Reply::Int(version)),
         ("id", Reply::Int(i64::try_from(session.id()).unwrap_or(i64::MAX))),
-        ("mode", Reply::StaticBulk("standalone")),
-        ("role", Reply::StaticBulk("master")),
+        ("mode", Reply::StaticBulk(if session.mode() == Mode::Sentinel { "sentinel" } else { "standalone" })),
+        ("role", Reply::StaticBulk(if session.host().replica_of().is_some() { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()

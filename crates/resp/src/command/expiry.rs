@@ -123,6 +123,8 @@ pub(crate) struct ValueOptions<'a> {
     /// `PERSIST`: remove the expiry.
     pub(crate) persist: bool,
     time: Option<(Time, &'a [u8])>,
+    /// `IFEQ`: the value that the key must have.
+    pub(crate) expected: Option<&'a [u8]>,
 }
 
 impl ValueOptions<'_> {
@@ -154,7 +156,7 @@ pub(crate) enum ExpiryCommand {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Time {
+pub(crate) enum Time {
     Ex,
     Px,
     Exat,
@@ -162,16 +164,16 @@ enum Time {
 }
 
 impl Time {
-    fn named(option: &[u8]) -> Option<Self> {
+    pub(crate) fn named(option: &[u8]) -> Option<Self> {
         let times = [("EX", Self::Ex), ("PX", Self::Px), ("EXAT", Self::Exat), ("PXAT", Self::Pxat)];
         times.into_iter().find(|(name, _)| is(name, option)).map(|(_, time)| time)
     }
 
-    fn unit(self) -> Unit {
+    pub(crate) fn unit(self) -> Unit {
         if matches!(self, Self::Ex | Self::Exat) { Unit::Seconds } else { Unit::Milliseconds }
     }
 
-    fn from(self) -> From {
+    pub(crate) fn from(self) -> From {
         if matches!(self, Self::Ex | Self::Px) { From::Now } else { From::Epoch }
     }
 }
@@ -182,15 +184,26 @@ impl Time {
 /// Returns the error reply for the client.
 pub(crate) fn value_options<'a>(of: ExpiryCommand, options: Args<'a>) -> Result<ValueOptions<'a>, Answer> {
     let (mut nx, mut xx) = (false, false);
-    let mut read = ValueOptions { when: When::Always, get: false, keep: false, persist: false, time: None };
+    let mut read = ValueOptions {
+        when: When::Always,
+        get: false,
+        keep: false,
+        persist: false,
+        time: None,
+        expected: None,
+    };
     let set = of == ExpiryCommand::Set;
     let mut place = 0;
     while let Some(option) = options.get(place) {
         place += 1;
-        if set && is("NX", option) && !xx {
+        if set && is("NX", option) && !xx && read.expected.is_none() {
             nx = true;
-        } else if set && is("XX", option) && !nx {
+        } else if set && is("XX", option) && !nx && read.expected.is_none() {
             xx = true;
+        } else if set && is("IFEQ", option) && !nx && !xx && read.expected.is_none() && place < options.len()
+        {
+            read.expected = options.get(place);
+            place += 1;
         } else if set && is("GET", option) {
             read.get = true;
         } else if set && is("KEEPTTL", option) && !read.persist && read.time.is_none() {

@@ -1,5 +1,6 @@
 //! Hashes: fields with values under one key.
 
+pub(in crate::command) mod compound;
 pub(in crate::command) mod expiry;
 pub(in crate::command) mod part;
 

@@ -16,7 +16,7 @@ use crate::command::connection::REDIS_VERSION;
 use crate::command::replication::{effective_durability, role};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{Execution, Session};
+use crate::session::{Execution, Mode, Session};
 
 /// A section: its name, whether `INFO` shows it by default, and the function that writes it.
 type Section = (&'static str, bool, fn(&Host, &mut Lines));
@@ -40,14 +40,14 @@ const SECTIONS: [Section; 14] = [
 
 /// `INFO [section [section ...]]`
 pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
-    render(session.host(), &requested_sections(args), session.speaks_cluster())
+    render(session.host(), &requested_sections(args), session.mode())
 }
 
 /// Like `info`, but first fetches the sizes of remote databases, for at most a second. Returns `None` if the reply
 /// needs none.
 pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Execution> {
     let sections = requested_sections(args);
-    if session.speaks_cluster() || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
+    if session.mode() != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
         return None;
     }
     let host = session.host().clone();
@@ -58,7 +58,7 @@ pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Exe
     Some(Execution::Later(Box::pin(async move {
         let refreshes: Vec<_> = remote.iter().map(|table| table.refresh_info()).collect();
         join_all(refreshes).await;
-        render(&host, &sections, false)
+        render(&host, &sections, Mode::Standalone)
     })))
 }
 
@@ -77,8 +77,8 @@ fn requested_sections(args: Args<'_>) -> Vec<Section> {
     SECTIONS.into_iter().filter(|&(name, unasked, _)| all || usual && unasked || asked(&[name])).collect()
 }
 
-fn render(host: &Host, sections: &[Section], speaks_cluster: bool) -> Answer {
-    let mut text = Lines(String::with_capacity(2048), speaks_cluster);
+fn render(host: &Host, sections: &[Section], mode: Mode) -> Answer {
+    let mut text = Lines(String::with_capacity(2048), mode);
     for (name, _, write) in sections {
         if !text.0.is_empty() {
             text.0.push_str("\r\n");
@@ -91,8 +91,8 @@ fn render(host: &Host, sections: &[Section], speaks_cluster: bool) -> Answer {
     Reply::text(text.0).into()
 }
 
-/// The text so far, and whether the client is using the Redis Cluster protocol.
-struct Lines(String, bool);
+/// The text so far, and the mode of the client's port.
+struct Lines(String, Mode);
 
 impl Lines {
     fn put(&mut self, name: &str, value: impl std::fmt::Display) {
@@ -105,7 +105,7 @@ fn server(host: &Host, lines: &mut Lines) {
     let uptime_s = host.monotonic_ms().saturating_sub(host.started_ms) / 1000;
     lines.put("redis_version", REDIS_VERSION);
     lines.put("mnemon_version", env!("CARGO_PKG_VERSION"));
-    lines.put("redis_mode", if lines.1 { "cluster" } else { "standalone" });
+    lines.put("redis_mode", lines.1.name());
     lines.put("os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));
     lines.put("arch_bits", usize::BITS);
     lines.put("process_id", std::process::id());
@@ -241,12 +241,19 @@ fn latencystats(host: &Host, lines: &mut Lines) {
 }
 
 fn cluster(_: &Host, lines: &mut Lines) {
-    lines.put("cluster_enabled", u8::from(lines.1));
+    lines.put("cluster_enabled", u8::from(lines.1 == Mode::Cluster));
 }
 
 fn replication(host: &Host, lines: &mut Lines) {
-    // Clients send writes only to a master, and every node accepts them.
-    lines.put("role", "master");
+    // Clients send writes only to a master, and every node accepts them. Only Sentinel clients need replicas.
+    let master = host.replica_of();
+    lines.put("role", if master.is_some() { "slave" } else { "master" });
+    if let Some((host, port)) = master {
+        lines.put("master_host", host);
+        lines.put("master_port", port);
+        lines.put("master_link_status", "up");
+        lines.put("master_sync_in_progress", 0);
+    }
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
     // Tools use the replication ID to distinguish servers. It changes on each start, because there is no
@@ -288,7 +295,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
     for (number, table) in host.catalog.databases() {
         let info = match remote_database(host, number) {
             // Redis Cluster clients add up the counts of all nodes.
-            Some(remote) if !lines.1 => remote.recent_info(),
+            Some(remote) if lines.1 != Mode::Cluster => remote.recent_info(),
             _ if host.catalog.directory().remote_group(&table.name()).is_some() => continue,
             _ => table.recent_info(),
         };

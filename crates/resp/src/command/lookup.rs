@@ -4,17 +4,17 @@ use crate::command::entry::Command;
 use crate::command::table::COMMANDS;
 
 /// Number of slots: a power of two, large enough that most names are found on the first probe.
-const SLOTS: usize = 512;
+const SLOTS: usize = 1024;
 const SHIFT: u32 = 64 - SLOTS.trailing_zeros();
 /// Maximum length of a command name in bytes.
 const MAX_NAME_LEN: usize = 16;
-const EMPTY: u8 = u8::MAX;
+const EMPTY: u16 = u16::MAX;
 
-const _: () = assert!(COMMANDS.len() < EMPTY as usize, "an index must fit a byte");
+const _: () = assert!(COMMANDS.len() < SLOTS / 2, "the table must stay sparse");
 
 /// The command names in upper case, each packed into a little-endian integer and padded with zeros.
 static NAMES: [u128; COMMANDS.len()] = names();
-static INDEX: [u8; SLOTS] = index();
+static INDEX: [u16; SLOTS] = index();
 
 const fn names() -> [u128; COMMANDS.len()] {
     let mut names = [0; COMMANDS.len()];
@@ -26,7 +26,7 @@ const fn names() -> [u128; COMMANDS.len()] {
     names
 }
 
-const fn index() -> [u8; SLOTS] {
+const fn index() -> [u16; SLOTS] {
     let mut index = [EMPTY; SLOTS];
     let names = names();
     let mut at = 0;
@@ -39,7 +39,7 @@ const fn index() -> [u8; SLOTS] {
         }
         #[expect(clippy::cast_possible_truncation, reason = "asserted above")]
         {
-            index[slot] = at as u8;
+            index[slot] = at as u16;
         }
         at += 1;
     }

@@ -12,6 +12,7 @@ use mnemon_table::{Catalog, Table, partition_number};
 use crate::answer::Answer;
 use crate::command::request::Request;
 use crate::host::Host;
+use crate::long_work::LongWork;
 use crate::protocol::Args;
 use crate::random_source::RandomSource;
 
@@ -22,6 +23,7 @@ pub(crate) struct Context<'s> {
     pub(crate) database: &'s Arc<Table>,
     /// The source of random numbers.
     pub(crate) rng: &'s RandomSource,
+    pub(crate) long_work: &'s LongWork,
     /// The catalog's schema epoch just before the command first looked up a table, so that the commit can
     /// detect a schema change since then. It stays `u64::MAX` if no table is looked up.
     pub(crate) schema_epoch: Cell<u64>,
@@ -32,7 +34,8 @@ pub(crate) struct Context<'s> {
 impl<'s> Context<'s> {
     pub(crate) fn new(host: &'s Host, database: &'s Arc<Table>) -> Self {
         let schema_epoch = Cell::new(u64::MAX);
-        Self { catalog: &host.catalog, database, rng: &host.rng, schema_epoch, is_cross_group: false }
+        let Host { catalog, rng, long_work, .. } = host;
+        Self { catalog, database, rng, long_work, schema_epoch, is_cross_group: false }
     }
 
     /// The time of the selected database. Other tables may be in groups with another time.

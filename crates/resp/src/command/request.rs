@@ -11,7 +11,9 @@ use crate::bounds::Bounds;
 use crate::command::key::walk::KeyQuery;
 use crate::command::record;
 use crate::error_reply;
+use crate::host::Host;
 use crate::protocol::writer;
+use crate::session::PendingReply;
 
 /// Maximum number of records read on the I/O thread. Larger reads may be slow and run on a blocking thread.
 const MAX_INLINE_RECORDS: usize = 256;
@@ -104,14 +106,14 @@ impl Request {
         }
     }
 
-    /// Runs the query and builds the reply on a blocking thread, so that other clients of this I/O thread are
-    /// not delayed.
-    ///
-    /// # Panics
-    /// Outside of a tokio runtime.
-    pub(crate) async fn answer_on_blocking_thread(self) -> Answer {
-        let runtime = tokio::runtime::Handle::current();
-        aside(move || mnemon_platform::block_on(&runtime, self.answer())).await
+    /// Runs the query where it does not delay the other clients of this I/O thread.
+    pub(crate) fn start(self, host: &Host) -> PendingReply {
+        let request = self.within(&host.bounds());
+        if request.is_quick() {
+            Box::pin(request.answer())
+        } else {
+            Box::pin(host.long_work.searches.clone().read(request.answer()))
+        }
     }
 
     /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
@@ -156,13 +158,5 @@ impl Request {
             self.table.name(),
             self.max_bytes
         ))
-    }
-}
-
-/// Computes a reply on a blocking thread. Must be awaited inside a tokio runtime.
-pub(crate) async fn aside(answer: impl FnOnce() -> Answer + Send + 'static) -> Answer {
-    match mnemon_platform::spawn_blocking(answer).await {
-        Ok(answer) => answer,
-        Err(stopped) => Answer::failure(format!("ERR the query was aborted: {stopped}; retry it")),
     }
 }

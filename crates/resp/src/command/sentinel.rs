@@ -1,4 +1,4 @@
-//! `SENTINEL`: the subcommands with which clients find a node. The other nodes appear as replicas and as sentinels.
+//! `SENTINEL`: the subcommands with which clients find a node. The nodes besides the master appear as replicas.
 
 use std::net::SocketAddr;
 
@@ -6,9 +6,9 @@ use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::channel::help;
 use crate::command::entry::Subcommand;
-use crate::host::ClusterNode;
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
+use crate::sentinel::{Endpoint, Instance, Sentinel};
+use crate::session::{Mode, Session};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "get-master-addr-by-name", arity: 3 },
@@ -23,61 +23,156 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 const HELP: &[&str] = &[
     "SENTINEL <subcommand> [<name>]. Subcommands are:",
     "GET-MASTER-ADDR-BY-NAME <name>",
-    "    Return this node's address, or null if it is cut off from the cluster.",
+    "    Return the master's address, or null if this node knows no ready master.",
     "MASTER <name>, MASTERS",
-    "    Describe this node.",
-    "REPLICAS <name>, SENTINELS <name>",
-    "    Describe the other reachable nodes.",
+    "    Describe the master.",
+    "REPLICAS <name>",
+    "    Describe the ready nodes besides the master.",
+    "SENTINELS <name>",
+    "    Describe the ready nodes besides this one.",
 ];
 
+/// The commands that the Sentinel port accepts.
+pub(crate) const SENTINEL_COMMANDS: [&str; 15] = [
+    "acl",
+    "auth",
+    "client",
+    "command",
+    "hello",
+    "info",
+    "ping",
+    "psubscribe",
+    "punsubscribe",
+    "quit",
+    "reset",
+    "role",
+    "sentinel",
+    "subscribe",
+    "unsubscribe",
+];
+
+/// The master and the replicas, as one client sees them.
+struct Layout {
+    /// This node if there is no ready master.
+    master: Instance,
+    is_down: bool,
+    ready: Vec<Instance>,
+}
+
+impl Layout {
+    fn of(session: &Session, sentinel: &Sentinel) -> Self {
+        let (host, (ready, is_ready)) = (session.host(), sentinel.ready_nodes());
+        // The client is known to reach this host.
+        let local: SocketAddr = session.client_handle().local.parse().unwrap_or(host.addr);
+        let port = if session.mode() == Mode::Sentinel { host.addr.port() } else { local.port() };
+        let address =
+            sentinel.settings.announced.clone().unwrap_or((local.ip().to_canonical().to_string(), port));
+        let own = Instance { id: host.run_id.clone(), sentinel: address.clone(), address, is_this: true };
+        let (master, is_down) = match (host.topology().is_some(), sentinel.settings.port.is_some()) {
+            (false, _) => (own, false),
+            (true, false) => (own, !is_ready),
+            (true, true) => (ready.first().cloned().unwrap_or(own), ready.is_empty()),
+        };
+        Self { master, is_down, ready }
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = &Instance> {
+        self.ready
+            .iter()
+            .filter(|node| if self.master.is_this { !node.is_this } else { **node != self.master })
+    }
+
+    fn sentinels(&self) -> impl Iterator<Item = &Instance> {
+        self.ready.iter().filter(|node| !node.is_this)
+    }
+
+    fn describe_master(&self, name: &str) -> Reply {
+        let flags = if self.is_down { "s_down,master" } else { "master" };
+        let more = [
+            ("role-reported", "master".to_owned()),
+            ("num-slaves", self.replicas().count().to_string()),
+            ("num-other-sentinels", self.sentinels().count().to_string()),
+        ];
+        describe(Some(name), &self.master.address, &self.master.id, flags, &more)
+    }
+
+    fn describe_replica(&self, node: &Instance) -> Reply {
+        let (host, port) = self.master.address.clone();
+        let more = [
+            ("role-reported", "slave".to_owned()),
+            ("master-link-status", "ok".to_owned()),
+            ("master-host", host),
+            ("master-port", port.to_string()),
+        ];
+        describe(None, &node.address, &node.id, "slave", &more)
+    }
+}
+
+fn describe(
+    name: Option<&str>,
+    (host, port): &Endpoint,
+    id: &str,
+    flags: &str,
+    more: &[(&'static str, String)],
+) -> Reply {
+    let fields = [
+        ("name", name.map_or_else(|| format!("{host}:{port}"), str::to_owned)),
+        ("ip", host.clone()),
+        ("port", port.to_string()),
+        ("runid", id.to_owned()),
+        ("flags", flags.to_owned()),
+    ];
+    Reply::Map(
+        fields
+            .iter()
+            .chain(more)
+            .map(|(field, value)| (Reply::StaticBulk(field), Reply::bulk(value)))
+            .collect(),
+    )
+}
+
 pub(super) fn sentinel(session: &mut Session, args: Args<'_>) -> Answer {
-    let host = session.host();
-    let Some(sentinel) = &host.sentinel else {
+    let Some(sentinel) = &session.host().sentinel else {
         return Answer::error(
             "ERR this node does not answer Sentinel clients; start it with --sentinel NAME",
         );
     };
-    let view = sentinel.view.lock().clone();
-    let others = || view.nodes.iter().filter(|node| !node.is_this);
-    // The client is known to reach this address.
-    let local: SocketAddr = session.client_handle().local.parse().unwrap_or(host.addr);
-    let own = ClusterNode {
-        id: host.run_id.clone(),
-        host: local.ip().to_canonical().to_string(),
-        port: local.port(),
-        is_this: true,
-    };
-    let describe = |node: &ClusterNode, name: &str, role: &str| {
-        let count = others().count().to_string();
-        let fields = [
-            ("name", name.to_owned()),
-            ("ip", node.host.clone()),
-            ("port", node.port.to_string()),
-            ("runid", node.id.clone()),
-            ("flags", if view.is_cut_off { format!("s_down,{role}") } else { role.to_owned() }),
-            ("num-slaves", count.clone()),
-            ("num-other-sentinels", count),
-        ];
-        Reply::Map(
-            fields.into_iter().map(|(field, value)| (Reply::StaticBulk(field), Reply::bulk(value))).collect(),
-        )
-    };
-    let list = |role| {
-        Reply::Array(
-            others().map(|node| describe(node, &format!("{}:{}", node.host, node.port), role)).collect(),
-        )
-    };
-    let is_known = arg(args, 2) == sentinel.name.as_bytes();
+    let (name, layout) = (&sentinel.settings.name, Layout::of(session, sentinel));
+    let (is_known, (host, port)) = (arg(args, 2) == name.as_bytes(), &layout.master.address);
     Answer::from(match arg(args, 1).to_ascii_lowercase().as_slice() {
         b"help" => return help(HELP),
-        b"masters" => Reply::Array(vec![describe(&own, &sentinel.name, "master")]),
-        b"get-master-addr-by-name" if view.is_cut_off || !is_known => Reply::NullArray,
-        b"get-master-addr-by-name" => {
-            Reply::Array(vec![Reply::bulk(&own.host), Reply::bulk(own.port.to_string())])
-        }
+        b"masters" => Reply::Array(vec![layout.describe_master(name)]),
+        b"get-master-addr-by-name" if layout.is_down || !is_known => Reply::NullArray,
+        b"get-master-addr-by-name" => Reply::Array(vec![Reply::bulk(host), Reply::bulk(port.to_string())]),
         _ if !is_known => return Answer::error("ERR No such master with that name"),
-        b"master" => describe(&own, &sentinel.name, "master"),
-        b"sentinels" => list("sentinel"),
-        _ => list("slave"),
+        b"master" => layout.describe_master(name),
+        b"sentinels" => {
+            let described =
+                layout.sentinels().map(|node| describe(None, &node.sentinel, &node.id, "sentinel", &[]));
+            Reply::Array(described.collect())
+        }
+        _ => Reply::Array(layout.replicas().map(|node| layout.describe_replica(node)).collect()),
     })
+}
+
+/// `ROLE`. Every node accepts writes, so it is a master unless Sentinel clients expect otherwise.
+pub(super) fn role(session: &mut Session, _: Args<'_>) -> Answer {
+    let (host, word) = (session.host(), Reply::StaticBulk);
+    Answer::from(Reply::Array(
+        match (host.sentinel.as_ref().filter(|_| session.mode() == Mode::Sentinel), host.replica_of()) {
+            (Some(sentinel), _) => {
+                vec![word("sentinel"), Reply::Array(vec![Reply::bulk(&sentinel.settings.name)])]
+            }
+            (None, Some((host, port))) => {
+                vec![
+                    word("slave"),
+                    Reply::bulk(host),
+                    Reply::Int(port.into()),
+                    word("connected"),
+                    Reply::Int(0),
+                ]
+            }
+            (None, None) => vec![word("master"), Reply::Int(0), Reply::Array(Vec::new())],
+        },
+    ))
 }

@@ -26,11 +26,6 @@ pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
     ))
 }
 
-/// `ROLE`: replies like a Redis server without replicas.
-pub(super) fn role(_: &Host, _: Args<'_>) -> Answer {
-    Reply::Array(vec![Reply::StaticBulk("master"), Reply::Int(0), Reply::Array(Vec::new())]).into()
-}
-
 /// `MONITOR`
 pub(super) fn monitor(session: &mut Session, _: Args<'_>) -> Answer {
     session.set_monitor(true);

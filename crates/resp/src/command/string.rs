@@ -9,7 +9,7 @@ use mnemon_table::Table;
 use crate::answer::Answer;
 use crate::command::argument::{arg, bytes};
 use crate::command::expiry::{self, ExpiryCommand, Unit};
-use crate::command::plan::{Context, Decision, Plan};
+use crate::command::plan::{Context, Decision, FinishMany, Plan};
 use crate::error_reply;
 use crate::protocol::Args;
 
@@ -50,7 +50,7 @@ pub(super) fn strlen<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
-/// `SET key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
+/// `SET key value [NX|XX|IFEQ expected] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
 pub(super) fn set<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if args.len() == 3 {
         return Plan::on_database(put(args, 2, Expiry::Never, When::Always, false), finish_set);
@@ -59,11 +59,50 @@ pub(super) fn set<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let expiry = options.and_then(|options| Ok((options.expiry(context.database, "set")?, options)));
     match expiry {
         Err(refusal) => refusal.into(),
+        Ok((_, options)) if options.expected.is_some() => {
+            Plan::Guarded(vec![arg(args, 1)], decide_set_if_equal)
+        }
         Ok((expiry, options)) => {
             let finish = if options.get { finish_old } else { finish_set };
             Plan::on_database(put(args, 2, expiry, options.when, options.get), finish)
         }
     }
+}
+
+fn decide_set_if_equal<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
+    let decide = || {
+        let (row, options) = (present(rows)?, expiry::value_options(ExpiryCommand::Set, args.skip(3))?);
+        if options.expected != Some(row.body()) {
+            return Err(if options.get { Answer::Body(row.clone()) } else { Answer::NULL });
+        }
+        let finish: FinishMany = match options.get {
+            true => |table, args, outcomes| {
+                outcomes.next().map_or(Answer::NULL, |put| finish_old(table, args, put))
+            },
+            false => |table, args, outcomes| {
+                outcomes.next().map_or(Answer::NULL, |put| finish_set(table, args, put))
+            },
+        };
+        Ok(Decision::Commit(
+            vec![put(args, 2, options.expiry(table, "set")?, When::Always, options.get)],
+            finish,
+        ))
+    };
+    decide().unwrap_or_else(Decision::Answered)
+}
+
+/// `DELIFEQ key value`
+pub(super) fn delifeq<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+    Plan::Guarded(vec![arg(args, 1)], |_, args, rows| match present(rows) {
+        Ok(row) if row.body() == arg(args, 2) => {
+            let delete = Op::Delete { key: bytes(args, 1), cause: Cause::Delete, version: 0 };
+            Decision::Commit(vec![delete], |_, _, outcomes| {
+                matches!(outcomes.next(), Some(Ok(Outcome::Removed(Some(_))))).into()
+            })
+        }
+        Err(refusal) if refusal.is_error() => Decision::Answered(refusal),
+        _ => Decision::Answered(Answer::ZERO),
+    })
 }
 
 fn finish_set(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {

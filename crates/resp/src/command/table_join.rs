@@ -13,24 +13,20 @@ use mnemon_term::json;
 
 use crate::answer::Answer;
 use crate::command::plan::Context;
-use crate::command::request::aside;
 use crate::command::table_query::describe_access;
 use crate::command::table_schema::SchemaFuture;
 use crate::error_reply::from_table_error;
 use crate::protocol::{Args, Reply, writer};
 use statement::Statement;
 
-/// Frees the thread of a join that multiplies its rows, even if the client has disconnected.
+/// Frees the thread of a join that multiplies its rows.
 const TIME_LIMIT_MS: u64 = 60_000;
 
 /// `T.JOIN table clause ...`
 pub(super) fn join(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let statement = Statement::parse(context.catalog, args).map_err(|error| from_table_error(&error))?;
     let catalog = context.catalog.clone();
-    Ok(Box::pin(async move {
-        let runtime = tokio::runtime::Handle::current();
-        aside(move || mnemon_platform::block_on(&runtime, answer(&catalog, &statement))).await
-    }))
+    Ok(Box::pin(context.long_work.joins.clone().read(async move { answer(&catalog, &statement).await })))
 }
 
 /// `T.EXPLAIN table clause ...`

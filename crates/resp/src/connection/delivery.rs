@@ -10,7 +10,7 @@ use super::output::Output;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::client_handle::CloseReason;
-use crate::command::aside;
+use crate::long_work::aside;
 use crate::protocol::Reply;
 use crate::session::Session;
 

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 use super::command_timer::{CommandTimer, PendingTiming};
 use crate::answer::Answer;
+use crate::command::{COMMANDS, Command, Family, flag};
 use crate::protocol::Reply;
 use crate::session::{PendingReply, Started};
 
@@ -29,9 +30,20 @@ const READ_WHILE_WAITING: usize = 1 << 20;
 /// call on each side.
 const HOLD_REPLIES_FOR: Duration = Duration::from_millis(10);
 const HELD_BYTES_MAX: usize = 16 << 10;
+/// How long a search continues after the end of its client's input. A client that has only half-closed the connection, as
+/// `nc` does, looks the same as one that has left.
+const ABANDON_AFTER: Duration = Duration::from_secs(2);
 const UNBLOCKED: Answer = Answer::error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 /// Maximum interval between checks of a pause.
 const PAUSE_STEP_MS: u64 = 10_000;
+
+/// Whether a command may search or join tables.
+fn is_search(command: &Command) -> bool {
+    command.family == Family::Table
+        && command.has(flag::READONLY)
+        && !command.has(flag::FAST)
+        && !command.has(flag::LOADING)
+}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Waits for a reply while flushing earlier ones. Returns its offset in the output, or `None` if it
@@ -40,14 +52,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         &mut self,
         answering: Started,
         slow: Option<PendingTiming>,
+        is_last: bool,
     ) -> io::Result<Option<usize>> {
-        let answer: Answer = self.wait_while_flushing(answering).await?;
+        let may_abandon = is_last && COMMANDS.get(self.session.last_command().0).is_some_and(is_search);
+        let answer: Answer = self.wait(answering, may_abandon).await?;
         self.timer.end_later(slow, &self.session, &answer, self.stats(), &self.bounds);
         self.deliver(answer).await
     }
 
     /// Awaits a future, and flushes earlier replies if it takes long.
     pub(super) async fn wait_while_flushing<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
+        self.wait(awaited, false).await
+    }
+
+    /// With `is_last_read`, it fails if the client has left without sending another command.
+    async fn wait<T>(&mut self, awaited: impl Future<Output = T>, is_last_read: bool) -> io::Result<T> {
         let mut awaited = pin!(awaited);
         let mut meter = WaitMeter::default();
         let mut poll = |timer: &mut CommandTimer, context: &mut Context<'_>| {
@@ -60,14 +79,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.session.client_handle().blocked.store(true, Relaxed);
         let holds_replies = (1..HELD_BYTES_MAX).contains(&self.output.len());
         let mut hold = pin!(holds_replies.then(|| tokio::time::sleep(HOLD_REPLIES_FOR)));
+        let mut abandoned = pin!(None);
         let there = poll_fn(|context| {
             self.session.register_waker(context.waker());
             self.check_close_reason()?;
+            if is_last_read
+                && abandoned.is_none()
+                && self.input.unread().is_empty()
+                && self.poll_read(context, 1)? == Poll::Ready(0)
+            {
+                abandoned.set(Some(tokio::time::sleep(ABANDON_AFTER)));
+            }
+            if abandoned.as_mut().as_pin_mut().is_some_and(|abandoned| abandoned.poll(context).is_ready()) {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
             if hold.as_mut().as_pin_mut().is_some_and(|hold| hold.poll(context).is_pending()) {
                 return poll(&mut self.timer, context).map(Ok);
             }
-            // A disconnect is detected at the next write. The reply is awaited regardless, because a
-            // submitted commit always completes.
+            // Otherwise a disconnect is detected at the next write, because a submitted commit always completes.
             let written = self.poll_write_all(context);
             match (poll(&mut self.timer, context), written) {
                 (Poll::Ready(there), _) => Poll::Ready(Ok(there)),

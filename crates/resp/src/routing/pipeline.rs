@@ -67,7 +67,9 @@ pub(crate) struct Placed<'p> {
 }
 
 /// The writes whose replies contain stored values, besides `SET … GET`.
-const RETURN_VALUES: [&str; 13] = [
+const RETURN_VALUES: [&str; 15] = [
+    "hgetex",
+    "hgetdel",
     "getset",
     "getdel",
     "getex",

@@ -8,8 +8,9 @@ use mnemon_table::{Table, TableError};
 
 use super::{Caller, split};
 use crate::answer::Answer;
-use crate::command::{Command, Context, Plan, Request, Run, aside, find};
+use crate::command::{Command, Context, Plan, Request, Run, find};
 use crate::error_reply;
+use crate::long_work::aside;
 use crate::protocol::{Args, ArgsBuf};
 use crate::script::cross_group_rows::{CrossGroupRows, Interruption};
 

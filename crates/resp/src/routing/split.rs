@@ -240,11 +240,6 @@ impl Splitter<'_> {
         let Some(search) = search_of(command.splitting, &table, args).filter(|_| is_table) else {
             return Err(refused(&catalog.directory().absence(name)));
         };
-        let request = Request::search(table, search.map_err(ready)?).within(&caller.host.bounds());
-        Err(if request.is_quick() {
-            Box::pin(request.answer())
-        } else {
-            Box::pin(request.answer_on_blocking_thread())
-        })
+        Err(Request::search(table, search.map_err(ready)?).start(&caller.host))
     }
 }

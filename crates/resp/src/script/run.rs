@@ -257,7 +257,10 @@ impl Run<'static> {
         let mut contender = Contender::new(run.host.catalog.clone(), MAX_RUN_TIME);
         for lost in 0..ATTEMPTS {
             let (own, args) = (run.clone(), request.clone());
+            // After a conflict, other writers may be waiting for this script.
+            let thread = if lost == 0 { Some(run.host.long_work.scripts.reserve().await) } else { None };
             let running = mnemon_platform::spawn_blocking(move || {
+                let _thread = thread;
                 let now_ms = own.base.database.now_ms();
                 (own.attempt(args.as_args(), Some(&mut contender), lost, now_ms), contender)
             });

@@ -21,6 +21,7 @@ use crate::host::Host;
 use crate::limit::Limit;
 use crate::server::connection_slot::ConnectionSlot;
 use crate::server::tree::{CLIENTS, Plan};
+use crate::session::Mode;
 
 /// Number of unanswered keepalive probes after which a peer is considered dead.
 const KEEPALIVE_PROBES: u32 = 3;
@@ -37,11 +38,9 @@ const STOP_WITHIN: Duration = Duration::from_secs(1);
 
 /// The protocol that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Transport {
-    Plain,
-    Tls,
-    /// The Redis Cluster protocol.
-    Cluster,
+pub(super) struct Transport {
+    pub(super) is_secure: bool,
+    pub(super) mode: Mode,
 }
 
 /// A listener and its transport.
@@ -125,7 +124,7 @@ async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, sy
     let bounds = host.bounds();
     if connected >= bounds.max_clients {
         host.stats.limits.hit(Limit::Clients, &Peer(&stream), host.heartbeat_ms());
-        if transport != Transport::Tls {
+        if !transport.is_secure {
             // A new socket always has buffer space for this short message.
             let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
         }
@@ -189,18 +188,14 @@ fn serve(plan: &Plan, arrival: AcceptedSocket, me: &Me) -> Result<Pid> {
     let ends = [shown(stream.peer_addr()), shown(stream.local_addr())];
     let limits = plan.limits;
     let options = SpawnOptions::new().link().module("resp::Connection").on(runtime.clone());
-    let spawned = match plan.tls.clone().filter(|_| transport == Transport::Tls) {
+    let spawned = match plan.tls.clone().filter(|_| transport.is_secure) {
         None => me.spawn_with(options, |_| {
-            let mut connection = Connection::new(stream, ends, place, limits);
-            if transport == Transport::Cluster {
-                connection.speak_cluster();
-            }
-            connection.serve()
+            Connection::new(stream, ends, place, limits).in_mode(transport.mode).serve()
         }),
         Some(acceptor) => me.spawn_with(options, |_| async move {
             let [peer, _] = &ends;
             if let Some(stream) = acceptor.handshake(stream, peer).await {
-                Connection::new(stream, ends, place, limits).serve().await;
+                Connection::new(stream, ends, place, limits).in_mode(transport.mode).serve().await;
             }
         }),
     };

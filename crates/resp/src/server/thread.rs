@@ -14,8 +14,6 @@ use crate::host::Host;
 use crate::server::acceptor::close_gracefully;
 use crate::server::tree::Plan;
 
-/// Maximum number of concurrent blocking queries per I/O thread. Further queries wait.
-const QUERY_THREADS: usize = 4;
 /// How long a stopping I/O thread waits for its blocking queries.
 const QUERIES_WITHIN: Duration = Duration::from_secs(2);
 
@@ -33,7 +31,6 @@ pub(super) fn start(
     builder
         .enable_all()
         .on_thread_park(move || host.stats.thread(number).coalescing.before_park())
-        .max_blocking_threads(QUERY_THREADS)
         .thread_name(format!("{name}-query"));
     let runtime = ThreadRuntime::build(&mut builder).map_err(failed)?;
     let handle = runtime.handle().clone();

@@ -8,7 +8,9 @@ use mnemon_table::DATABASES;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
-use crate::command::{Command, Family, flag, joined_tables};
+use crate::command::script::parse_script_call;
+use crate::command::{Command, Family, Run, flag, joined_tables};
+use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::{Session, table_of_channel};
 
@@ -119,7 +121,8 @@ impl Session {
     /// The out-of-memory error, if the command allocates and memory is short.
     pub(super) fn oom_error(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
         let demands = |command: &Command| command.has(flag::DENYOOM);
-        let needs = || demands(command) || command.name == "exec" && self.queues(demands);
+        let needs =
+            || demands(command) || command.name == "exec" && self.queues(|command, _| demands(command));
         let refusal = self.host.oom_error(args.extent()).filter(|_| needs())?;
         self.host.stats.limits.hit(
             crate::limit::Limit::Memory,
@@ -138,10 +141,19 @@ impl Session {
         let Some(command) = crate::command::find(args.name()) else {
             return self.host.pause.pauses_all_commands();
         };
-        let writes =
-            |command: &Command| command.may_write() || matches!(command.name, "publish" | "spublish");
-        let executes = || command.name == "exec" && self.queues(writes);
-        self.host.pause.pauses_all_commands() || writes(command) || executes()
+        let executes =
+            || command.name == "exec" && self.queues(|command, args| may_write(&self.host, command, args));
+        self.host.pause.pauses_all_commands() || may_write(&self.host, command, args) || executes()
+    }
+}
+
+fn may_write(host: &Host, command: &Command, args: Args<'_>) -> bool {
+    match command.run {
+        // An unknown script fails at once.
+        Run::Script(_) if command.takes(args.len()) => {
+            parse_script_call(host, args).is_ok_and(|call| call.may_write && call.known.script.writes())
+        }
+        _ => command.may_write() || matches!(command.name, "publish" | "spublish"),
     }
 }
 

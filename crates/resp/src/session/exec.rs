@@ -14,12 +14,14 @@ mod replay;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{Applied, CommitResult, OpError, Outcome};
 use mnemon_table::TableError;
 
 use crate::answer::Answer;
-use crate::command::{Command, Run, aside, connection, flag};
+use crate::command::{Command, Run, connection, flag};
 use crate::error_reply;
+use crate::long_work::aside;
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::Site;
 use crate::session::guard;
@@ -92,8 +94,9 @@ impl Session {
     }
 
     /// Whether any queued command satisfies a condition. O(queued commands).
-    pub(super) fn queues(&self, condition: impl Fn(&Command) -> bool) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.commands.iter().any(|(command, _)| condition(command)))
+    pub(super) fn queues(&self, condition: impl Fn(&Command, Args<'_>) -> bool) -> bool {
+        let commands = self.queue.iter().flat_map(|queue| &queue.commands);
+        commands.into_iter().any(|(command, args)| condition(command, args.as_args()))
     }
 
     /// How many commands are queued; `None` outside of `MULTI`.
@@ -156,6 +159,15 @@ impl Session {
         if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Execution::Done(Answer::error(text));
+        }
+        let commands = || {
+            queue.with_databases(self.number).map(|(command, args, database)| (command as _, args, database))
+        };
+        if queue.bytes > MAX_COMMIT_BYTES
+            && let Some(refusal) =
+                super::commit_size::refusal(&super::context(&self.host, &self.database), commands())
+        {
+            return Execution::Done(refusal);
         }
         if self.is_routed(&queue, &watches) {
             return self.exec_routed(queue, &watches);
@@ -250,7 +262,7 @@ impl Session {
                 if number != self.number {
                     self.select(number);
                 }
-                self.set_name(&name);
+                self.client_handle.set_name(&name);
             }
             self.refresh_state();
         }

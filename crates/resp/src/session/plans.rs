@@ -75,14 +75,7 @@ impl Session {
             }
             Plan::Across(places, decide) => self.run_guarded(&places, Decider::Across(decide), args),
             Plan::Query(request) if let Some(answer) = request.at_once() => Execution::Done(answer),
-            Plan::Query(request) => {
-                let request = request.within(&self.host.bounds());
-                if request.is_quick() {
-                    Execution::Later(Box::pin(request.answer()))
-                } else {
-                    Execution::Later(Box::pin(request.answer_on_blocking_thread()))
-                }
-            }
+            Plan::Query(request) => Execution::Later(request.start(&self.host)),
         }
     }
 

@@ -211,9 +211,14 @@ impl ScriptTransaction {
             database.caught_up_version().await.map_err(|error| error_reply::from_table_error(&error))?;
         }
         let mut contender = Contender::new(self.host.catalog.clone(), MAX_RUN_TIME);
+        // Only the first attempt waits for a thread, because later ones may hold locks.
+        let mut first_thread = Some(self.host.long_work.scripts.reserve().await);
         for _ in 0..guard::MAX_ATTEMPTS {
-            let own = self.clone();
-            let running = mnemon_platform::spawn_blocking(move || (own.attempt(&mut contender), contender));
+            let (own, thread) = (self.clone(), first_thread.take());
+            let running = mnemon_platform::spawn_blocking(move || {
+                let _thread = thread;
+                (own.attempt(&mut contender), contender)
+            });
             let given_up = |stopped| Answer::failure(format!("ERR the transaction was aborted: {stopped}"));
             let attempt;
             (attempt, contender) = running.await.map_err(given_up)?;

@@ -15,6 +15,24 @@ use crate::routing::Caller;
 use crate::session::{ReplyMode, Session, TrackedCall, context};
 use crate::users::User;
 
+/// The kind of Redis server as which a port answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Standalone,
+    Cluster,
+    Sentinel,
+}
+
+impl Mode {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Standalone => "standalone",
+            Self::Cluster => "cluster",
+            Self::Sentinel => "sentinel",
+        }
+    }
+}
+
 impl Session {
     /// A session without a client connection, for commands that have already been authorized.
     pub(crate) fn forwarded(host: &Arc<Host>, database: usize, version: Version) -> Self {
@@ -52,13 +70,17 @@ impl Session {
         self.commits_asynchronously |= tracked.is_some();
     }
 
-    /// Enables Redis Cluster behaviour: there is one database, and clients are redirected for remote keys.
-    pub(crate) fn speak_cluster(&mut self) {
-        self.speaks_cluster = true;
+    pub(crate) fn set_mode(&mut self, mode: Mode) {
+        (self.speaks_cluster, self.is_sentinel) = (mode == Mode::Cluster, mode == Mode::Sentinel);
+        self.refresh_state();
     }
 
-    pub(crate) fn speaks_cluster(&self) -> bool {
-        self.speaks_cluster
+    pub(crate) fn mode(&self) -> Mode {
+        match (self.speaks_cluster, self.is_sentinel) {
+            (true, _) => Mode::Cluster,
+            (_, true) => Mode::Sentinel,
+            _ => Mode::Standalone,
+        }
     }
 
     pub(crate) fn host(&self) -> &Arc<Host> {
@@ -122,10 +144,6 @@ impl Session {
 
     pub(crate) fn name(&self) -> Arc<[u8]> {
         self.client_handle.name()
-    }
-
-    pub(crate) fn set_name(&mut self, name: &[u8]) {
-        self.client_handle.set_name(name);
     }
 
     /// Selects a database; `number` is less than the number of databases.
@@ -209,6 +227,7 @@ impl Session {
     /// Recomputes whether commands need extra checks, and publishes the state to the shared handle.
     pub(super) fn refresh_state(&mut self) {
         self.needs_extra_checks = !self.authenticated
+            || self.is_sentinel
             || self.queue.is_some()
             || self.return_to.is_some()
             || self.is_subscriber()

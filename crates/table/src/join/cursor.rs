@@ -10,6 +10,7 @@ use super::reader::{Context, Reader};
 use super::sorter::Sorter;
 use super::stage::Stage;
 use crate::boxed::Boxed;
+use crate::cancellation;
 use crate::error::TableError;
 use crate::transaction::Transaction;
 
@@ -86,6 +87,7 @@ impl Cursor {
     async fn next_batch(&mut self) -> Result<Option<Batch>, TableError> {
         loop {
             tokio::task::coop::consume_budget().await;
+            cancellation::check()?;
             let busy = self.stages.iter().rposition(Stage::has_input);
             let batch = if let Some(at) = busy {
                 self.stages[at].probe(&self.plan.sources[at + 1])

@@ -10,6 +10,7 @@ use super::batch::BATCH_ROWS;
 use super::memory::{Memory, OVERHEAD_BYTES, record_bytes};
 use super::plan::{Place, Source};
 use crate::boxed::Boxed;
+use crate::cancellation;
 use crate::error::TableError;
 use crate::local::LocalRef;
 use crate::object::{Object, first_object, objects};
@@ -65,6 +66,7 @@ impl Reader {
         memory: &mut Memory,
     ) -> Result<Option<Vec<Object>>, TableError> {
         tokio::task::coop::consume_budget().await;
+        cancellation::check()?;
         let page = match self {
             Self::Selected(rest) => {
                 let page: Vec<Object> = rest.by_ref().take(BATCH_ROWS).collect();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use mnemon_store::{Row, Scan, Snapshot, Source, Store, TableReplica};
 
 use super::LocalTable;
+use crate::cancellation;
 use crate::error::TableError;
 
 /// A part of a table to walk.
@@ -126,6 +127,7 @@ pub(crate) fn walk_pages(
         if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
             return Ok(());
         }
+        cancellation::check()?;
     }
     Ok(())
 }

@@ -97,15 +97,19 @@ pub(in crate::routing) fn serve(
         let (command, args) = with_script_source(host, find(args.as_args().name())?, args.as_args());
         Some((command, args, *database))
     };
-    let commands: Vec<_> = call.commands.iter().skip(1).map(with_source).collect::<Option<_>>().unwrap_or_default();
+    let commands: Vec<_> =
+        call.commands.iter().skip(1).map(with_source).collect::<Option<_>>().unwrap_or_default();
     let lacks_script = commands.iter().any(|(command, args, _)| needs_source(command, args.as_args()));
-    let transaction = RoutedTransaction { caller: call.caller.clone(), watches: Tokens::new(), commands, tracked };
+    let transaction =
+        RoutedTransaction { caller: call.caller.clone(), watches: Tokens::new(), commands, tracked };
     let footprint = tracked.and(transaction.footprint()).filter(|_| !host.is_over_memory());
     async move {
         match footprint {
             None => NOT_RUN,
             Some(_) if lacks_script => unknown_script(),
-            Some(keys) => Arc::new(transaction).commit_in_lane(keys).await.map_or_else(|refusal| refusal, Answer::All),
+            Some(keys) => {
+                Arc::new(transaction).commit_in_lane(keys).await.map_or_else(|refusal| refusal, Answer::All)
+            }
         }
     }
 }

@@ -21,6 +21,33 @@ fn an_address_in_use_is_named() {
 }
 
 #[test]
+fn joins_leave_threads_for_other_work_and_stop_when_their_clients_leave() {
+    let server = serve(|config| config.threads = 1);
+    let mut client = Client::connect(server.local_addr());
+    assert_eq!(client.say("T.CREATE orders ATTRS id:int,country"), Reply::OK);
+    for id in 0..3000 {
+        assert!(!matches!(
+            client.say(&format!(r#"T.WRITE orders {{"id":{id},"country":"nl"}}"#)),
+            Reply::Error(_)
+        ));
+    }
+    let pairs = "T.JOIN orders AS a JOIN orders AS b ON a.country=b.country";
+    let endless = format!("{pairs} JOIN orders AS c ON a.country=c.country SELECT sum(c.id)\r\n");
+    let mut impatient = [(); 4].map(|()| Client::connect(server.local_addr()));
+    impatient.iter_mut().for_each(|client| client.send_bytes(endless.as_bytes()));
+    let has = |client: &mut Client, line| matches!(client.say("INFO clients"), Reply::Bulk(text) if String::from_utf8_lossy(&text).contains(line));
+    until("the joins run", || has(&mut client, "blocked_clients:4\r\n"));
+    assert_eq!(client.say(r#"T.MATCH orders {"country":"be"}"#), Reply::Array(Vec::new()));
+    let script = "for i = 1, 3000 do redis.call('INCR', 'k') end return 1";
+    assert_eq!(client.call(&["EVAL", script, "0"]), Reply::Int(1));
+    assert!(has(&mut client, "blocked_clients:4\r\n"));
+
+    drop(impatient);
+    let short = "T.JOIN orders AS a JOIN orders AS b ON a.id=b.id SELECT sum(b.id)";
+    assert!(matches!(client.say(short), Reply::Array(_)));
+}
+
+#[test]
 fn clients_above_maxclients_get_an_error_and_are_closed() {
     let server = serve(|config| config.bounds.max_clients = 2);
     let mut clients: Vec<Client> = (0..2).map(|_| Client::connect(server.local_addr())).collect();

@@ -86,6 +86,8 @@ fn a_pause_of_writes_holds_scripts_unless_they_are_read_only() {
         assert_eq!(operator.say("GET k"), Reply::Null);
     }
     assert_eq!(operator.call(&["EVAL_RO", "return redis.call('EXISTS', 'k')", "0"]), Reply::Int(0));
+    let flagged = "#!lua flags=no-writes\nreturn redis.call('EXISTS', 'k')";
+    assert_eq!(operator.call(&["EVAL", flagged, "0"]), Reply::Int(0));
     assert_eq!(operator.say("CLIENT UNPAUSE"), Reply::OK);
     assert_eq!(writer.receive().0, Reply::Int(1));
 }

@@ -25,6 +25,52 @@ fn half_expired() -> (Node, Client) {
     (node, client)
 }
 
+/// The expected replies are those of Valkey 9.1.
+#[test]
+fn fields_are_set_and_read_together_with_their_expiry() {
+    let count = "-ERR numfields should be greater than 0 and match the provided number of fields";
+    let wrong_type = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+    check(
+        &mut Node::new().client(),
+        &[
+            ("SET s v", "+OK"),
+            ("HSETEX s FIELDS 1 a 1", wrong_type),
+            ("HSETEX s EX x FIELDS 1 a 1", wrong_type),
+            ("HSETEX s FNX FIELDS 1 a 1", wrong_type),
+            ("HGETEX s EX 5 FIELDS 1 a", wrong_type),
+            ("HGETDEL s FIELDS 1 a", wrong_type),
+            ("HSETEX h FIELDS 2 a 1", count),
+            ("HSETEX h EX 1 a 1", count),
+            ("HSETEX h FIELDS x a 1", "-ERR value is not an integer or out of range"),
+            ("HSETEX h EX -1 FIELDS 1 a 1", "-ERR invalid expire time in 'hsetex' command"),
+            ("HSETEX h EX 100 PX 100 FIELDS 1 a 1", "-ERR syntax error"),
+            ("HSETEX h FNX FXX FIELDS 1 a 1", "-ERR syntax error"),
+            ("HSETEX h PERSIST FIELDS 1 a 1", "-ERR syntax error"),
+            ("HSETEX h EX 0 FIELDS 1 a 1", ":1"),
+            ("HSETEX h XX FIELDS 1 a 1", ":0"),
+            ("HSETEX h FXX FIELDS 1 a 1", ":0"),
+            ("HSETEX h NX FNX EX 100 FIELDS 2 a 1 b 2", ":1"),
+            ("HSETEX h NX FIELDS 1 c 1", ":0"),
+            ("HSETEX h FNX FIELDS 2 a 1 c 1", ":0"),
+            ("HSETEX h FXX FIELDS 2 a 1 c 1", ":0"),
+            ("HSETEX h KEEPTTL FIELDS 2 a 5 c 1", ":1"),
+            ("HSETEX h FIELDS 1 b 5", ":1"),
+            ("HTTL h FIELDS 3 a b c", "*3 :100 :-1 :-1"),
+            ("HSETEX h PXAT 1 FIELDS 2 b 5 z 1", ":1"),
+            ("HGETEX h FIELDS 3 a b z", "*3 $1 5 $-1 $-1"),
+            ("HGETEX h EX 50 FIELDS 2 c z", "*2 $1 1 $-1"),
+            ("HGETEX h PERSIST FIELDS 1 a", "*1 $1 5"),
+            ("HTTL h FIELDS 2 a c", "*2 :-1 :50"),
+            ("HGETEX h KEEPTTL FIELDS 1 a", "-ERR syntax error"),
+            ("HGETEX h EX 0 FIELDS 2 a a", "*2 $1 5 $-1"),
+            ("HGETEX none EX 5 FIELDS 1 a", "*1 $-1"),
+            ("HGETDEL h FIELDS 0 c", count),
+            ("HGETDEL h FIELDS 3 c c z", "*3 $1 1 $-1 $-1"),
+            ("EXISTS h", ":0"),
+        ],
+    );
+}
+
 #[test]
 fn expiry_times_are_set_read_and_removed() {
     check(

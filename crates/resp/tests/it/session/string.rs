@@ -26,6 +26,31 @@ fn set_obeys_its_conditions() {
 }
 
 #[test]
+fn a_value_is_replaced_or_deleted_only_if_it_is_equal() {
+    check(
+        &mut Node::new().client(),
+        &[
+            ("SET k 1 IFEQ 0", "$-1\r\n"),
+            ("DELIFEQ k 0", ":0\r\n"),
+            ("SET k 1", "+OK\r\n"),
+            ("SET k 2 IFEQ 0", "$-1\r\n"),
+            ("SET k 2 IFEQ 0 GET", "$1\r\n1\r\n"),
+            ("SET k 2 IFEQ 1 EX 100", "+OK\r\n"),
+            ("SET k 3 GET IFEQ 2 KEEPTTL", "$1\r\n2\r\n"),
+            ("TTL k", ":100\r\n"),
+            ("SET k 4 IFEQ 3 NX", "-ERR syntax error\r\n"),
+            ("SET k 4 XX IFEQ 3", "-ERR syntax error\r\n"),
+            ("SET k 4 IFEQ", "-ERR syntax error\r\n"),
+            ("DELIFEQ k 2", ":0\r\n"),
+            ("DELIFEQ k 3", ":1\r\n"),
+            ("HSET k f v", ":1\r\n"),
+            ("SET k 1 IFEQ v", WRONG_TYPE),
+            ("DELIFEQ k v", WRONG_TYPE),
+        ],
+    );
+}
+
+#[test]
 fn a_plain_set_replaces_a_hash_and_its_expiry_and_set_get_does_not() {
     check(
         &mut Node::new().client(),
