@@ -12,6 +12,7 @@ use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, Conflicts, Group, Holders, NewTable, Occupied, Op, OpResult,
     Precondition, RecordShape, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
+    Victims,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -313,6 +314,16 @@ impl Replica for EventualReplica {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
         CommitResult::Ready(self.write(copy.id(), given, time_ms, op))
+    }
+
+    fn tombstone_bytes(&self, table: TableId) -> u64 {
+        self.table(table).map_or(0, |table| table.horizon.counted_bytes.load(Ordering::Relaxed))
+    }
+
+    fn limit_tombstones(&self, table: TableId, limit: Option<(u64, Victims)>) {
+        if let Ok(table) = self.table(table) {
+            *table.horizon.limit.lock() = limit;
+        }
     }
 
     /// Refuses every change except dropping a table, because the main group decides the schema.

@@ -11,7 +11,7 @@
 //! [`Repair`] produce messages, and [`EventualReplica::answer`] handles them.
 //!
 //! Invariant: a tombstone is purged only when all nodes have it and all earlier writes, so deleted data never
-//! reappears.
+//! reappears. A cache may drop tombstones sooner, and then rejects the data that they could have deleted (`horizon`).
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
@@ -20,6 +20,7 @@ mod change;
 mod conflicts;
 mod eventual_replica;
 mod hand_over;
+mod horizon;
 mod hybrid_clock;
 mod invalidation;
 mod items;

@@ -14,6 +14,7 @@ use mnemon_term::{RecordRef, TermRef};
 
 use crate::change::{Bytes, Change, Element, Whole, is_set, names_of, value_of};
 use crate::eventual_replica::EventualReplica;
+use crate::horizon;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{CounterLocation, InitialRecord, Parts, Share};
 use crate::table::{Locked, Table};
@@ -72,7 +73,29 @@ impl EventualReplica {
         let mut shard = table.lock_key(hash);
         let Some(change) = &table.adapt(change) else { return Merged::Refused };
         let mut locked = Locked::with_hash(table, &change.key, hash, &mut shard);
+        if let Some(until) = horizon::deletion_before(&locked, change) {
+            let deletion = Change::of_whole(change.table, &change.key, until, None, None);
+            self.merge_locked(&mut locked, &deletion, None, now_ms);
+            self.flag_pending_writes(table);
+            locked.queue_for_replication(until, None);
+            let merged = self.merge_locked(&mut locked, change, from, now_ms);
+            // The peers are past the time of the deletion, but do not have it yet.
+            locked.retain_tombstone_until(self.clock.tick(0));
+            return merged;
+        }
+        self.merge_locked(&mut locked, change, from, now_ms)
+    }
+
+    fn merge_locked(
+        &self,
+        locked: &mut Locked<'_>,
+        change: &Change<'_>,
+        from: Option<Origin<'_>>,
+        now_ms: u64,
+    ) -> Merged {
+        let table = locked.table;
         let row = locked.row();
+        locked.was_persistent = row.as_ref().is_some_and(|row| row.expires_at().is_none());
         let mut parts = locked.take(row.as_ref());
         let ended = row.as_ref().filter(|row| row.is_expired(now_ms));
         ended.into_iter().for_each(|row| parts.mark_expired(Some(row)));
@@ -100,7 +123,7 @@ impl EventualReplica {
             // The store invalidates a lease only when it applies an operation.
             table.copy.end_lease(&change.key);
         }
-        self.apply(&mut locked, merging, now_ms, change.latest());
+        self.apply(locked, merging, now_ms, change.latest());
         if let Some(end) = has_changed_type.or(has_ended) {
             self.flag_pending_writes(table);
             locked.queue_for_replication(end, None);

@@ -242,7 +242,11 @@ impl EventualReplica {
                 Ok(batch) => self.finish_batch(&batch, items),
                 Err(answer) => return answer,
             },
-            Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
+            Ok((Message::Digests, _)) => {
+                // The horizons follow the answer, where older versions ignore them. They must not be newer than it.
+                let horizons = self.horizons();
+                return append(&horizons, append(&Answer::Digests(self.digests()), Vec::new()));
+            }
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
             Ok((Message::HandOver(now), items)) => self.apply_hand_over(from, now, items),
             Ok((Message::HasRows, _)) => Answer::HasRows(!self.incomplete().contains(&from)),
@@ -313,13 +317,22 @@ impl EventualReplica {
         Answer::Heard { start: self.peers.start, heard, waits: self.waits() }
     }
 
-    /// Purges the tombstones that all nodes have seen. Call it about once per second.
+    /// Purges the tombstones that all nodes have seen, and those beyond a cache's limit. Call it about once per second.
     pub fn forget(&self) {
         // While no peer is reachable, only this call collects the local writes.
         let limit = self.collect();
         let global_watermark = if self.peers.are_any() { self.peers.global_watermark() } else { limit };
-        for table in self.tables.load().values().filter(|table| table.has_gone()) {
-            table.purge_tombstones(global_watermark);
+        // A table that is created after this has not received the same writes.
+        let tables = self.tables.load_full();
+        let received = self.peers.received_if_complete(self.node);
+        for table in tables.values() {
+            received.as_ref().inspect(|received| table.horizon.record_received(received));
+            if table.has_gone() {
+                table.purge_tombstones(global_watermark, |_| true);
+                self.bound_tombstones(table, limit);
+            } else {
+                table.horizon.counted_bytes.store(0, Ordering::Relaxed);
+            }
         }
     }
 
@@ -342,6 +355,7 @@ mod tests {
     fn the_encoding_is_pinned() {
         pin_postcard::<Message>("message");
         pin_postcard::<Answer>("answer");
+        pin_postcard::<crate::horizon::Horizons>("horizons");
         pin_postcard::<crate::items::Item<'_>>("item");
     }
 }

@@ -5,6 +5,7 @@
 //! thus knows up to which time it has every node's writes, and reports this watermark to its peers. All nodes
 //! have everything older than the lowest watermark, so only tombstones below it may be purged.
 
+mod absent;
 mod cut_off;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -171,9 +172,13 @@ impl State {
         let kept = needed.map_or(0, |needed| {
             usize::try_from(needed).unwrap_or(usize::MAX).clamp(MIN_RETAINED_WRITES, MAX_QUEUED_WRITES)
         });
-        if let Some(surplus) = self.news.len().checked_sub(kept).filter(|surplus| *surplus > 0) {
-            self.news.drain(..surplus);
-            self.first += surplus as u64;
+        self.drop_oldest(self.news.len().saturating_sub(kept));
+    }
+
+    fn drop_oldest(&mut self, count: usize) {
+        if count > 0 {
+            self.news.drain(..count);
+            self.first += count as u64;
             self.lost = self.limit;
             if self.news.capacity() > 4 * (self.news.len() + MIN_RETAINED_WRITES) {
                 self.news.shrink_to_fit();

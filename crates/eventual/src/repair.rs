@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
+use crate::horizon::Horizons;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::items::{Item, append_key};
 use crate::key_timestamps::{CounterLocation, KeyHash, Parts};
@@ -272,7 +273,7 @@ impl EventualReplica {
 
 enum Step {
     Compare,
-    Get { theirs: Digests, asked: PageRequest },
+    Get { theirs: Box<Digests>, horizons: Horizons, asked: PageRequest },
     Done,
 }
 
@@ -314,9 +315,10 @@ impl Repair {
             self.step = Step::Done;
             return false;
         };
-        let answer = postcard::from_bytes(answer);
+        let answer = postcard::take_from_bytes(answer);
         self.step = match (std::mem::replace(&mut self.step, Step::Done), answer) {
-            (Step::Compare, Ok(Answer::Digests(theirs))) => {
+            (Step::Compare, Ok((Answer::Digests(theirs), rest))) => {
+                let horizons = postcard::from_bytes(rest).unwrap_or_default();
                 own.peers.meet(self.peer, theirs.start);
                 let mut buckets = vec![0_u8; BUCKETS / 8];
                 let pairs = own.digests().buckets.into_iter().zip(&theirs.buckets).enumerate();
@@ -324,13 +326,16 @@ impl Repair {
                     buckets[bucket / 8] |= 1 << (bucket % 8);
                 }
                 if buckets.iter().all(|byte| *byte == 0) && !theirs.has_gone {
-                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.repairs_scheduled);
-                    Step::Done
+                    self.finish(own, &theirs, &horizons)
                 } else {
-                    Step::Get { theirs, asked: PageRequest { buckets, from: None } }
+                    Step::Get {
+                        theirs: Box::new(theirs),
+                        horizons,
+                        asked: PageRequest { buckets, from: None },
+                    }
                 }
             }
-            (Step::Get { theirs, mut asked }, Ok(Answer::Page(Page { now, items, next }))) => {
+            (Step::Get { theirs, horizons, mut asked }, Ok((Answer::Page(Page { now, items, next }), _))) => {
                 // A new replica needs the rows even if the cluster time was set back to before their
                 // timestamps.
                 if own.ahead_by(now).is_some() && !own.peers.is_new() {
@@ -344,15 +349,20 @@ impl Repair {
                 }
                 if next.is_some() {
                     asked.from = next;
-                    Step::Get { theirs, asked }
+                    Step::Get { theirs, horizons, asked }
                 } else {
-                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.repairs_scheduled);
-                    Step::Done
+                    self.finish(own, &theirs, &horizons)
                 }
             }
             _ => return false,
         };
         true
+    }
+
+    fn finish(&self, own: &EventualReplica, theirs: &Digests, horizons: &Horizons) -> Step {
+        own.adopt_horizons(horizons);
+        own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.repairs_scheduled);
+        Step::Done
     }
 }
 

@@ -1,6 +1,7 @@
 //! Replicas must converge under random writes, with delayed, duplicated and lost messages.
 
 mod attributes;
+mod caches;
 mod clearing;
 mod counters;
 mod inline;

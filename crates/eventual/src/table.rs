@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::change::value_of;
 use crate::conflicts::LostWrites;
+use crate::horizon::Horizon;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{KeyHash, KeyTimestamps, KnownKeys, Parts, hash_of};
 use crate::mode::{MAX_INLINE_WRITES, Mode, WouldBlock};
@@ -25,6 +26,8 @@ pub(crate) const SHARDS: usize = 64;
 pub(crate) const PARTITION_SHARDS: usize = 8;
 /// The total capacity, in writes, that a table's change lists retain between batches.
 const RETAINED_CAPACITY: usize = 512;
+/// The estimated size of a tombstone without its key or name.
+const TOMBSTONE_BYTES: usize = 128;
 
 /// The names of some elements of a key, or `None` for all elements.
 pub(crate) type Names = Option<Arc<[Box<[u8]>]>>;
@@ -48,9 +51,21 @@ pub(crate) struct LocalWrite {
 pub(crate) struct Tombstone {
     pub(crate) key: Arc<[u8]>,
     /// Nothing may be purged until all nodes have every write up to this time.
-    timestamp: HybridTimestamp,
+    pub(crate) timestamp: HybridTimestamp,
+    /// A lower bound for `timestamp`.
+    retained_until: HybridTimestamp,
     /// The deleted elements.
     pub(crate) names: BTreeSet<Box<[u8]>>,
+    /// Whether something was deleted from a row without a time to live.
+    pub(crate) is_of_persistent_row: bool,
+}
+
+impl Tombstone {
+    /// An estimate that includes the timestamps of the key and its deleted elements.
+    pub(crate) fn bytes(&self) -> u64 {
+        let names: usize = self.names.iter().map(|name| TOMBSTONE_BYTES + 2 * name.len()).sum();
+        (TOMBSTONE_BYTES + self.key.len() + names) as u64
+    }
 }
 
 #[derive(Default)]
@@ -74,6 +89,7 @@ pub(crate) struct Table {
     has_pending_writes: AtomicBool,
     /// The number of tombstones in all shards.
     tombstones: AtomicUsize,
+    pub(crate) horizon: Horizon,
     pub(crate) lost: Mutex<LostWrites>,
 }
 
@@ -83,6 +99,8 @@ pub(crate) struct Locked<'t> {
     pub(crate) key: &'t [u8],
     hash: KeyHash,
     pub(crate) shard: &'t mut Shard,
+    /// Whether the key had a row without a time to live before the current change.
+    pub(crate) was_persistent: bool,
 }
 
 impl Table {
@@ -98,6 +116,7 @@ impl Table {
             cleared,
             has_pending_writes,
             tombstones: AtomicUsize::new(0),
+            horizon: Horizon::default(),
             lost: Mutex::default(),
         }
     }
@@ -203,26 +222,31 @@ impl Table {
         }
     }
 
-    /// Purges the tombstones that all nodes have seen.
-    pub(crate) fn purge_tombstones(&self, global_watermark: HybridTimestamp) {
+    pub(crate) fn visit_tombstones(&self, mut visit: impl FnMut(&Tombstone)) {
+        self.shards.iter().for_each(|shard| shard.lock().gone.values().for_each(&mut visit));
+    }
+
+    /// Purges the selected tombstones up to a time.
+    pub(crate) fn purge_tombstones(&self, until: HybridTimestamp, is_selected: impl Fn(&Tombstone) -> bool) {
         for shard in &self.shards {
             let Shard { known, gone, .. } = &mut *shard.lock();
             let before = gone.len();
             gone.retain(|hash, gone| {
-                gone.timestamp > global_watermark
-                    || self.purge_key_tombstones(known, *hash, gone, global_watermark)
+                gone.timestamp > until
+                    || !is_selected(gone)
+                    || self.purge_key_tombstones(known, *hash, gone, until)
             });
             self.tombstones.fetch_sub(before - gone.len(), Ordering::SeqCst);
         }
     }
 
-    /// Purges a key's tombstones up to `global_watermark`. Returns whether later ones remain.
+    /// Purges a key's tombstones up to `until`. Returns whether later ones remain.
     fn purge_key_tombstones(
         &self,
         known: &mut KnownKeys,
         hash: KeyHash,
         gone: &mut Tombstone,
-        global_watermark: HybridTimestamp,
+        until: HybridTimestamp,
     ) -> bool {
         let row = self.copy.get_including_expired(&gone.key);
         let mut left = None;
@@ -236,7 +260,7 @@ impl Table {
                 gone.names.retain(|name| {
                     let written = parts.elements.get(name).filter(|_| value_of(row.as_ref(), name).is_none());
                     let Some(timestamp) = written.copied() else { return false };
-                    if timestamp <= global_watermark {
+                    if timestamp <= until {
                         parts.elements.remove(name);
                         return false;
                     }
@@ -247,7 +271,7 @@ impl Table {
             }
         };
         if row.is_none() {
-            if latest <= global_watermark {
+            if latest <= until {
                 known.remove(&hash);
                 return false;
             }
@@ -270,7 +294,7 @@ impl<'t> Locked<'t> {
 
     /// Like [`new`](Self::new), for a caller that already has the key's hash.
     pub(crate) fn with_hash(table: &'t Table, key: &'t [u8], hash: KeyHash, shard: &'t mut Shard) -> Self {
-        Self { table, key, hash, shard }
+        Self { table, key, hash, shard, was_persistent: false }
     }
 
     pub(crate) fn row(&self) -> Option<Row> {
@@ -304,11 +328,25 @@ impl<'t> Locked<'t> {
     pub(crate) fn add_tombstone(&mut self, timestamp: HybridTimestamp, names: Names) {
         let new = || {
             self.table.tombstones.fetch_add(1, Ordering::SeqCst);
-            Tombstone { key: self.key.into(), timestamp, names: BTreeSet::new() }
+            Tombstone {
+                key: self.key.into(),
+                timestamp,
+                retained_until: HybridTimestamp::ZERO,
+                names: BTreeSet::new(),
+                is_of_persistent_row: false,
+            }
         };
         let gone = self.shard.gone.entry(self.hash).or_insert_with(new);
-        gone.timestamp = gone.timestamp.min(timestamp);
+        gone.timestamp = gone.timestamp.min(timestamp).max(gone.retained_until);
+        gone.is_of_persistent_row |= self.was_persistent;
         gone.names.extend(names.iter().flat_map(|names| names.iter().cloned()));
+    }
+
+    /// Keeps the key's tombstone until all nodes have the writes up to a later time than that of its deletion.
+    pub(crate) fn retain_tombstone_until(&mut self, until: HybridTimestamp) {
+        if let Some(gone) = self.shard.gone.get_mut(&self.hash) {
+            (gone.timestamp, gone.retained_until) = (until, until);
+        }
     }
 
     /// Queues the local write with this timestamp for replication.

@@ -142,6 +142,8 @@ pub(crate) struct Before {
     /// Whether an expiry is recorded for the key although it has no row. A new row must not inherit that
     /// expiry.
     has_expiry_left: bool,
+    /// Whether the key has a row without a time to live.
+    is_persistent: bool,
     /// The estimated length of the row after the operation.
     pub(crate) length: usize,
 }
@@ -149,7 +151,7 @@ pub(crate) struct Before {
 impl Before {
     /// Used when the previous state does not matter.
     pub(crate) const ANYTHING: Self =
-        Self { is_there: true, ended_at: None, has_expiry_left: false, length: 0 };
+        Self { is_there: true, ended_at: None, has_expiry_left: false, is_persistent: false, length: 0 };
 }
 
 /// Whether an operation unconditionally replaces everything under its key.
@@ -199,7 +201,8 @@ impl EventualReplica {
             _ => row.is_some(),
         };
         let has_expiry_left = row.is_none() && expires_at.is_some();
-        Ok(Before { is_there, ended_at: None, has_expiry_left, length })
+        let is_persistent = row.is_some() && expires_at.is_none();
+        Ok(Before { is_there, ended_at: None, has_expiry_left, is_persistent, length })
     }
 
     /// Discards everything under a key as of its expiry. All nodes derive the same timestamp.
@@ -223,6 +226,7 @@ impl EventualReplica {
         before: Before,
     ) {
         let Ok(outcome) = outcome else { return };
+        locked.was_persistent = before.is_persistent;
         if let Some(at_ms) = before.ended_at {
             self.record_expiry(locked, at_ms);
             return self.queue_invalidation(locked, op, time_ms);

@@ -278,12 +278,10 @@ impl Host {
         // Exclude `CONFIG SET`, or this could restore the previous limit or policy.
         self.tuning.while_unchanged(|bounds| {
             let (max, victims) = (bounds.max_memory, bounds.eviction_policy.victims);
-            self.catalog
-                .maintenance()
-                .set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
-            self.memory.record_row_limit(
-                max > 0 && self.dataset_bytes() > max && self.catalog.maintenance().unevictable_bytes() > max,
-            );
+            let maintenance = self.catalog.maintenance();
+            maintenance.set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
+            maintenance.set_other_bytes(self.tracker.bytes());
+            self.memory.record_row_limit(max > 0 && maintenance.unevictable_bytes() > max);
         });
     }
 

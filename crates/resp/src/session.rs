@@ -17,6 +17,7 @@ mod guard;
 mod listening;
 mod lookahead;
 mod lookups;
+mod no_loop;
 mod one_group;
 mod partition_pipeline;
 mod plans;
@@ -297,7 +298,13 @@ impl Session {
     /// Like [`Session::execute`], for a command that has already been looked up.
     #[inline]
     pub(crate) fn execute_found(&mut self, found: Found, args: Args<'_>) -> Execution {
-        if self.reply_mode.is_muted() { self.execute_muted(found, args) } else { self.perform(found, args) }
+        if self.reply_mode.is_muted() {
+            self.execute_muted(found, args)
+        } else if self.has_no_loop() {
+            self.perform_without_loop(found, args)
+        } else {
+            self.perform(found, args)
+        }
     }
 
     fn perform(&mut self, found: Found, args: Args<'_>) -> Execution {

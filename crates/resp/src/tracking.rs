@@ -6,6 +6,7 @@
 //!   always safe.
 
 mod changes;
+mod own_writes;
 mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use changes::run_invalidator;
+pub(crate) use own_writes::OwnWrite;
+use own_writes::OwnWrites;
 use readers::Readers;
 
 use crate::answer::Answer;
@@ -48,7 +51,7 @@ pub(crate) struct Options {
     pub(crate) prefixes: BTreeSet<Vec<u8>>,
     /// The client that receives the invalidations instead.
     pub(crate) redirect: Option<u64>,
-    /// Has no effect, because a change does not identify its writer.
+    /// Whether the client is spared the invalidations of its own writes.
     pub(crate) no_loop: bool,
 }
 
@@ -65,6 +68,8 @@ struct State {
     clients: BTreeMap<u64, TrackingClient>,
     /// The clients in broadcast mode.
     broadcast: BTreeSet<u64>,
+    /// The clients with `NOLOOP`.
+    no_loop: BTreeSet<u64>,
     readers: Readers,
     /// The databases that have a subscription.
     followed: BTreeSet<usize>,
@@ -77,6 +82,16 @@ struct TrackingClient {
     options: Options,
     /// The databases from which it may have cached keys.
     uses: [bool; DATABASES],
+    own_writes: OwnWrites,
+}
+
+impl TrackingClient {
+    /// Whether the client is told of all changes of this key.
+    fn is_broadcast(&self, database: usize, key: &[u8]) -> bool {
+        self.options.mode == Mode::Broadcast
+            && self.uses[database]
+            && self.options.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
 }
 
 impl Tracker {
@@ -84,10 +99,16 @@ impl Tracker {
         self.state.lock().clients.len()
     }
 
+    /// The size of the table of tracked keys.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.state.lock().readers.bytes()
+    }
+
     pub(crate) fn remove(&self, client: u64) {
         let mut state = self.state.lock();
         state.clients.remove(&client);
         state.broadcast.remove(&client);
+        state.no_loop.remove(&client);
         if state.clients.is_empty() {
             state.readers = Readers::default();
         }
@@ -108,7 +129,11 @@ impl Host {
             uses = std::array::from_fn(may_read);
             state.broadcast.insert(handle.id);
         }
-        state.clients.insert(handle.id, TrackingClient { handle: handle.clone(), options, uses });
+        if options.no_loop {
+            state.no_loop.insert(handle.id);
+        }
+        let own_writes = state.clients.remove(&handle.id).map(|client| client.own_writes).unwrap_or_default();
+        state.clients.insert(handle.id, TrackingClient { handle: handle.clone(), options, uses, own_writes });
         (0..DATABASES)
             .filter(|database| uses[*database])
             .for_each(|database| self.follow_changes(&mut state, database));
@@ -121,7 +146,7 @@ impl Host {
         tracking.uses[database] = true;
         self.follow_changes(state, database);
         state.readers.add(database, key, client, |id| state.clients.contains_key(id));
-        while let Some((key, readers)) = state.readers.take_excess() {
+        while let Some((key, readers)) = state.readers.take_excess(self.bounds().max_memory) {
             readers
                 .iter()
                 .filter_map(|id| state.clients.get(id))
@@ -129,14 +154,24 @@ impl Host {
         }
     }
 
-    /// Invalidates a key for the clients that have read it.
-    pub(crate) fn invalidate_readers(&self, database: usize, key: &[u8]) {
+    /// Invalidates a key for the clients that have read it, before it is written. `writer` is a client that may have
+    /// registered the write as its own.
+    pub(crate) fn invalidate_readers(&self, database: usize, key: &[u8], writer: Option<u64>) {
         let mut state = self.tracker.state.lock();
-        let readers = state.readers.take(database, key);
-        readers
-            .iter()
-            .filter_map(|id| state.clients.get(id))
-            .for_each(|to| self.send_invalidation(to, Some(key)));
+        let spared = writer
+            .filter(|id| state.clients.get(id).is_some_and(|of| of.own_writes.is_writing(database, key)));
+        self.tell_readers(&mut state, database, key, spared.as_slice());
+    }
+
+    /// The `spared` readers stay registered.
+    fn tell_readers(&self, state: &mut State, database: usize, key: &[u8], spared: &[u64]) {
+        for id in state.readers.take(database, key) {
+            if spared.contains(&id) {
+                state.readers.add(database, key, id, |_| true);
+            } else if let Some(client) = state.clients.get(&id) {
+                self.send_invalidation(client, Some(key));
+            }
+        }
     }
 
     /// Tells one client to drop its cache.
@@ -147,21 +182,25 @@ impl Host {
     }
 
     fn invalidate_key(&self, database: usize, key: &[u8]) {
-        self.invalidate_readers(database, key);
-        let state = self.tracker.state.lock();
-        for client in state.broadcast.iter().filter_map(|id| state.clients.get(id)) {
-            if client.uses[database] && client.options.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+        let state = &mut *self.tracker.state.lock();
+        let mut is_writer =
+            |id: &u64| state.clients.get_mut(id).is_some_and(|of| of.own_writes.withholds(database, key));
+        let writers: Vec<u64> = state.no_loop.iter().copied().filter(|id| is_writer(id)).collect();
+        self.tell_readers(state, database, key, &writers);
+        for client in
+            state.broadcast.iter().filter(|id| !writers.contains(id)).filter_map(|id| state.clients.get(id))
+        {
+            if client.is_broadcast(database, key) {
                 self.send_invalidation(client, Some(key));
             }
         }
     }
 
-    fn invalidate_database(&self, state: &State, database: usize) {
-        state
-            .clients
-            .values()
-            .filter(|client| client.uses[database])
-            .for_each(|to| self.send_invalidation(to, None));
+    fn invalidate_database(&self, state: &mut State, database: usize) {
+        for client in state.clients.values_mut().filter(|client| client.uses[database]) {
+            client.own_writes.reset();
+            self.send_invalidation(client, None);
+        }
     }
 
     /// Invalidates one key, or all.

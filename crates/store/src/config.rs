@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use crate::clock::Clock;
 use crate::event::Sink;
+use crate::eviction::MemoryTotals;
 use crate::read_hints::HintBuffer;
 use crate::store::Store;
 
@@ -42,6 +43,8 @@ pub struct Counters {
     pub(crate) closed: Arc<AtomicUsize>,
     /// The keys read from bounded replicated tables.
     pub(crate) read_hints: Arc<HintBuffer>,
+    /// The state of the node's memory limit.
+    pub(crate) memory: Arc<MemoryTotals>,
 }
 
 impl StoreConfig {

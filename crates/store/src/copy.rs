@@ -16,7 +16,7 @@ use crate::disc_only::DiscOnlyTable;
 use crate::durability::{AtomicDurability, Durability};
 use crate::error::StoreError;
 use crate::event::TableId;
-use crate::eviction::{Bounds, Policy, Victims};
+use crate::eviction::{Bounds, Policy};
 use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
@@ -138,7 +138,7 @@ impl TableReplica {
                 Kind::OrderedSet => Rows::Ordered(std::collections::BTreeSet::new()),
                 Kind::Set | Kind::Bag => Rows::hashed(number, shard_bits, hasher.clone()),
             };
-            let policy = spec.is_bounded().then(|| Policy::new(spec.kind, Victims::All));
+            let policy = spec.is_bounded().then(|| Policy::new(spec.kind));
             CachePadded::new(RwLock::new(Shard::new(rows, policy)))
         };
         Self {
@@ -147,7 +147,7 @@ impl TableReplica {
             kept: AtomicDurability::new(spec.disc),
             unlogged: AtomicBool::new(false),
             read_hints: id.is_shared().then(|| counters.read_hints.clone()),
-            bounds: Bounds::new(&spec),
+            bounds: Bounds::new(&spec, counters.memory.clone()),
             spec,
             shard_bits,
             hasher,
@@ -389,6 +389,7 @@ impl TableReplica {
         if self.is_bounded() {
             self.entries.fetch_add(entries, Ordering::Relaxed);
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.bounds.shared_totals().inspect(|totals| totals.add_bytes(bytes));
         }
     }
 
@@ -410,7 +411,7 @@ impl TableReplica {
             })
         };
         over(&self.entries, self.bounds.max_entries(), rows)
-            || over(&self.bytes, self.bounds.max_bytes().or_else(|| self.bounds.quota()), bytes)
+            || over(&self.bytes, self.bounds.max_bytes(), bytes)
     }
 
     /// Returns the rows of one shard that have expired at `now_ms`, earliest first.

@@ -1,12 +1,22 @@
-//! Eviction from full tables. [`S3Fifo`] ranks the rows of each shard of a bounded table.
+//! Eviction. [`S3Fifo`] ranks the rows of each shard of a table with its own bounds. [`NodeRanking`] ranks the rows of
+//! all replicas that share a node's memory limit.
 
 mod bounds;
 mod ghosts;
+mod memory_totals;
+mod node_ranking;
 mod s3fifo;
+mod stamped_queues;
 mod victim;
 
+use std::sync::Arc;
+
 pub(crate) use bounds::Bounds;
+pub(crate) use memory_totals::MemoryTotals;
+pub use node_ranking::{Busy, NodeRanking};
 pub(crate) use s3fifo::{Lengths, Probe, S3Fifo, Search};
+use stamped_queues::StampedQueues;
+pub(crate) use stamped_queues::{Queue, Verdict};
 
 use crate::kind::Kind;
 use crate::retired_rows::Drain;
@@ -30,19 +40,25 @@ pub(crate) enum Policy {
     Hashed(S3Fifo<u64>),
     /// An ordered row is identified by its key.
     Ordered(S3Fifo<Box<[u8]>>),
-    /// Like `Hashed`, for only the rows with a time to live.
-    Expiring(S3Fifo<u64>),
+    /// Hashed rows under the node's memory limit.
+    Shared(StampedQueues),
     /// Takes victims from the shard's expiry queue.
     NextToExpire,
 }
 
 impl Policy {
-    pub(crate) fn new(kind: Kind, victims: Victims) -> Self {
-        match (kind, victims) {
-            (Kind::OrderedSet, Victims::All) => Self::Ordered(S3Fifo::new()),
-            (Kind::Set | Kind::Bag, Victims::All) => Self::Hashed(S3Fifo::new()),
-            (Kind::Set | Kind::Bag, Victims::Expiring) => Self::Expiring(S3Fifo::new()),
-            (Kind::OrderedSet, Victims::Expiring) | (_, Victims::NextToExpire) => Self::NextToExpire,
+    /// The policy of a table with its own bounds.
+    pub(crate) fn new(kind: Kind) -> Self {
+        match kind {
+            Kind::OrderedSet => Self::Ordered(S3Fifo::new()),
+            Kind::Set | Kind::Bag => Self::Hashed(S3Fifo::new()),
+        }
+    }
+
+    fn shared(victims: Victims, totals: &Arc<MemoryTotals>) -> Self {
+        match victims {
+            Victims::NextToExpire => Self::NextToExpire,
+            _ => Self::Shared(StampedQueues::new(victims == Victims::Expiring, totals.clone())),
         }
     }
 
@@ -56,14 +72,15 @@ impl Policy {
     pub(crate) fn queues(&self, row: &Row) -> bool {
         match self {
             Self::Hashed(_) | Self::Ordered(_) => true,
-            Self::Expiring(_) => row.expires_at().is_some(),
+            Self::Shared(queues) => !queues.needs_expiry || row.expires_at().is_some(),
             Self::NextToExpire => false,
         }
     }
 
-    pub(crate) fn inserted(&mut self, at: HashedKey<'_>) {
+    pub(crate) fn inserted(&mut self, at: HashedKey<'_>, row: &Row) {
         match self {
-            Self::Hashed(queues) | Self::Expiring(queues) => queues.insert(at.hash),
+            Self::Hashed(queues) => queues.insert(at.hash),
+            Self::Shared(queues) => queues.push(Queue::Small, at.hash, row),
             Self::Ordered(queues) => queues.insert(at.key.into()),
             Self::NextToExpire => {}
         }
@@ -71,15 +88,16 @@ impl Policy {
 
     pub(crate) fn lengths(&self) -> Lengths {
         match self {
-            Self::Hashed(queues) | Self::Expiring(queues) => queues.lengths(),
+            Self::Hashed(queues) => queues.lengths(),
             Self::Ordered(queues) => queues.lengths(),
-            Self::NextToExpire => Lengths::default(),
+            Self::Shared(_) | Self::NextToExpire => Lengths::default(),
         }
     }
 
     pub(crate) fn clear(&mut self) {
         match self {
-            Self::Hashed(queues) | Self::Expiring(queues) => queues.clear(),
+            Self::Hashed(queues) => queues.clear(),
+            Self::Shared(queues) => queues.clear(),
             Self::NextToExpire => {}
             Self::Ordered(queues) => queues.clear(),
         }

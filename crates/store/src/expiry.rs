@@ -35,17 +35,23 @@ impl PartialEq for Due {
 }
 impl Eq for Due {}
 
+/// Totals over the rows that have a time to live of their own. A queued row is shared, so its size cannot change.
+#[derive(Default)]
+pub(crate) struct WithTtl {
+    rows: usize,
+    bytes: usize,
+}
+
 /// The rows of a shard that will expire.
 pub(crate) enum ExpiryQueue {
-    /// Also has the number of rows that have a time to live of their own.
-    Here(SortedPages<Due>, usize),
+    Here(SortedPages<Due>, WithTtl),
     /// For a disk-only table: the expiry time and key of each row.
     DiscOnly(Box<DiscOnlyRows>),
 }
 
 impl Default for ExpiryQueue {
     fn default() -> Self {
-        Self::Here(SortedPages::default(), 0)
+        Self::Here(SortedPages::default(), WithTtl::default())
     }
 }
 
@@ -60,8 +66,10 @@ impl ExpiryQueue {
         let Some(at_ms) = row.due_ms() else { return };
         match self {
             Self::Here(queue, with_ttl) => {
-                *with_ttl +=
-                    usize::from(queue.insert(Due { at_ms, row: row.clone() }) && row.expires_at().is_some())
+                if queue.insert(Due { at_ms, row: row.clone() }) && row.expires_at().is_some() {
+                    with_ttl.rows += 1;
+                    with_ttl.bytes += row.memory();
+                }
             }
             Self::DiscOnly(queue) => drop(queue.insert(&disc_only_key(at_ms, row.key()), row.clone())),
         }
@@ -72,7 +80,10 @@ impl ExpiryQueue {
         match self {
             Self::Here(queue, with_ttl) => {
                 let removed = queue.take(&Due { at_ms, row: row.clone() });
-                *with_ttl -= usize::from(removed.is_some_and(|due| due.row.expires_at().is_some()));
+                if let Some(due) = removed.filter(|due| due.row.expires_at().is_some()) {
+                    with_ttl.rows -= 1;
+                    with_ttl.bytes -= due.row.memory();
+                }
             }
             Self::DiscOnly(queue) => {
                 let key = disc_only_key(at_ms, row.key());
@@ -132,7 +143,12 @@ impl ExpiryQueue {
 
     /// The number of rows with a time to live. For a disk-only table, it includes hashes with expiring fields.
     pub(crate) fn with_ttl(&self) -> usize {
-        if let Self::Here(_, with_ttl) = self { *with_ttl } else { self.len() }
+        if let Self::Here(_, with_ttl) = self { with_ttl.rows } else { self.len() }
+    }
+
+    /// The bytes of the rows with a time to live, or 0 for a disk-only table.
+    pub(crate) fn bytes_with_ttl(&self) -> usize {
+        if let Self::Here(_, with_ttl) = self { with_ttl.bytes } else { 0 }
     }
 
     /// Empties the queue and returns its contents, for the caller to free after releasing its lock.

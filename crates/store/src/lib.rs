@@ -112,7 +112,7 @@ pub use disc_only::{FlushReport, MAX_KEY_BYTES, SHORT_RECORD_BYTES, SavedRows};
 pub use durability::Durability;
 pub use error::StoreError;
 pub use event::{Batch, Cause, Change, Sink, TableId};
-pub use eviction::Victims;
+pub use eviction::{Busy, NodeRanking, Victims};
 pub use group::{Conflict, Conflicts, Group, Holders, NewTable, Occupied, SchemaWatcher};
 pub use group_snapshot::GroupSnapshot;
 pub use guarded_change::{Fence, GuardedChange};

@@ -16,6 +16,7 @@ use crate::commit::{Applied, Commit};
 use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::eviction::Victims;
 use crate::guarded_change::GuardedChange;
 use crate::index_id::IndexId;
 use crate::journal::{Appended, Journal};
@@ -197,6 +198,14 @@ pub trait Replica: Send + Sync + 'static {
     fn deletes_expired(&self) -> bool {
         true
     }
+
+    /// The bytes of a table's tombstones that count towards the node's memory limit.
+    fn tombstone_bytes(&self, _table: TableId) -> u64 {
+        0
+    }
+
+    /// Limits the tombstones of a cache to some bytes. The victims are the rows that may be evicted in exchange.
+    fn limit_tombstones(&self, _table: TableId, _limit: Option<(u64, Victims)>) {}
 
     /// A barrier for linearizable reads. Completes when this replica has applied everything that any node
     /// acknowledged before the call, so later reads are not stale.

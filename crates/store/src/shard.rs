@@ -5,7 +5,7 @@ use mnemon_disc::DiscError;
 use crate::change_tracker::Trackers;
 use crate::collection::Collection;
 use crate::disc_only::DiscOnlyRows;
-use crate::eviction::{Lengths, Policy, Probe, Search};
+use crate::eviction::{Lengths, Policy, Probe, Queue, Search, Verdict};
 use crate::expiry::ExpiryQueue;
 use crate::freeing;
 use crate::lease::Leases;
@@ -110,6 +110,11 @@ impl Shard {
         self.expiry.with_ttl()
     }
 
+    /// The bytes of the in-memory rows with a time to live.
+    pub(crate) fn bytes_with_ttl(&self) -> usize {
+        self.expiry.bytes_with_ttl()
+    }
+
     /// Returns the earliest expiry time, or 0 for disk-only rows.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.expiry.next_due_ms()
@@ -136,14 +141,13 @@ impl Shard {
             self.expiry.remove(old);
         }
         if let Some(new) = &new {
-            if let Some(policy) = &mut self.policy
-                && policy.queues(new)
-                && !old.as_ref().is_some_and(|old| policy.queues(old))
-            {
-                policy.inserted(at);
+            self.expiry.add(new);
+            if let Some(policy) = &mut self.policy {
+                if policy.queues(new) && !old.as_ref().is_some_and(|old| policy.queues(old)) {
+                    policy.inserted(at, new);
+                }
                 self.prune_policy();
             }
-            self.expiry.add(new);
             // Overwriting a row counts as a use.
             new.set_heat(old.as_ref().map_or(0, |old| old.heat() + 1));
         }
@@ -196,9 +200,12 @@ impl Shard {
     fn prune_policy(&mut self) {
         let rows = &self.rows.rows;
         match &mut self.policy {
-            Some(Policy::Hashed(queues) | Policy::Expiring(queues)) => {
-                queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some())
-            }
+            Some(Policy::Hashed(queues)) => queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some()),
+            Some(Policy::Shared(queues)) if queues.needs_expiry => queues
+                .prune(self.expiry.with_ttl(), |hash| {
+                    find_hash(rows, hash).is_some_and(|row| row.expires_at().is_some())
+                }),
+            Some(Policy::Shared(queues)) => queues.prune(rows.len(), |hash| find_hash(rows, hash).is_some()),
             Some(Policy::Ordered(queues)) => queues.prune(rows.len(), |key| find_key(rows, key).is_some()),
             Some(Policy::NextToExpire) | None => {}
         }
@@ -261,20 +268,15 @@ impl Shard {
     /// Returns the next row to evict, other than `spared`. A caller that does not remove it must call `keep`.
     pub(crate) fn victim(&mut self, search: Search, spared: Option<HashedKey<'_>>) -> Option<Row> {
         let rows = &self.rows.rows;
-        let needs_expiry = matches!(self.policy, Some(Policy::Expiring(_)));
         let probe = |row: Option<&Row>| match (row, spared) {
             (None, _) => Probe::Gone,
-            (Some(row), _) if needs_expiry && row.expires_at().is_none() => Probe::Gone,
             (Some(row), Some(spared)) if row.key() == spared.key => Probe::Protected,
             (Some(row), _) => Probe::Heat(row.heat()),
         };
         let victim = match self.policy.as_mut()? {
-            Policy::NextToExpire => {
-                let is_candidate =
-                    |row: &&Row| row.expires_at().is_some() && probe(Some(row)) != Probe::Protected;
-                self.expiry.rows().filter(is_candidate).nth(self.pending_victims).cloned()
-            }
-            Policy::Hashed(queues) | Policy::Expiring(queues) => {
+            Policy::NextToExpire => self.next_to_expire().cloned(),
+            Policy::Shared(_) => None,
+            Policy::Hashed(queues) => {
                 let hash = queues.victim(
                     search,
                     |hash| probe(find_hash(rows, *hash)),
@@ -295,6 +297,23 @@ impl Shard {
         Some(victim)
     }
 
+    /// The row with the earliest expiry that is not a pending victim.
+    pub(crate) fn next_to_expire(&self) -> Option<&Row> {
+        let rows = self.expiry.rows().filter(|row| row.expires_at().is_some());
+        matches!(self.policy, Some(Policy::NextToExpire)).then_some(rows)?.nth(self.pending_victims)
+    }
+
+    /// The rank of this shard in one of the node's queues.
+    pub(crate) fn first_stamp(&self, queue: Queue) -> u64 {
+        if let Some(Policy::Shared(queues)) = &self.policy { queues.first_stamp(queue) } else { u64::MAX }
+    }
+
+    /// Examines this shard's first entry in one of the node's queues.
+    pub(crate) fn examine(&mut self, queue: Queue, is_ghost: impl FnOnce(u64) -> bool) -> Option<Verdict> {
+        let Some(Policy::Shared(queues)) = &mut self.policy else { return None };
+        queues.examine(queue, |hash| find_hash(&self.rows.rows, hash), is_ghost)
+    }
+
     pub(crate) fn queue_lengths(&self) -> Lengths {
         self.policy.as_ref().map(Policy::lengths).unwrap_or_default()
     }
@@ -308,22 +327,26 @@ impl Shard {
     /// Replaces the eviction policy, and returns the old one.
     pub(crate) fn replace_policy(&mut self, policy: Option<Policy>) -> Option<Policy> {
         self.pending_victims = 0;
-        std::mem::replace(&mut self.policy, policy)
+        let replaced = std::mem::replace(&mut self.policy, policy);
+        self.prune_policy();
+        replaced
     }
 
     /// Adds a row that is older than the eviction policy to it.
-    pub(crate) fn queue_for_eviction(&mut self, at: HashedKey<'_>, row: &Row) {
-        if let Some(policy) = self.policy.as_mut().filter(|policy| policy.queues(row)) {
-            policy.inserted(at);
+    pub(crate) fn queue_for_eviction(&mut self, at: HashedKey<'_>, row: &Row, age: u32) {
+        match self.policy.as_mut().filter(|policy| policy.queues(row)) {
+            Some(Policy::Shared(queues)) => queues.push_old(at.hash, row, age),
+            Some(policy) => policy.inserted(at, row),
+            None => {}
         }
     }
 
     /// Returns a row to the eviction queue after it was selected for eviction but not removed.
     pub(crate) fn keep(&mut self, at: HashedKey<'_>) {
-        if self.rows.rows.get(at).is_some()
+        if let Some(row) = self.rows.rows.get(at)
             && let Some(policy) = &mut self.policy
         {
-            policy.inserted(at);
+            policy.inserted(at, row);
             self.pending_victims = self.pending_victims.saturating_sub(1);
         }
     }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::config::Counters;
 use crate::copy::TableReplica;
+use crate::eviction::Victims;
 use crate::store::Store;
 
 /// Totals over all shards of a replica.
@@ -20,6 +21,7 @@ pub(crate) struct TableTotals {
     pub(crate) bytes: usize,
     /// Rows with a time to live.
     pub(crate) expiring: usize,
+    pub(crate) expiring_bytes: usize,
     /// The earliest expiry time, or 0 if it cannot be determined without reading the disk.
     pub(crate) next_due_ms: Option<u64>,
 }
@@ -84,6 +86,7 @@ impl TableReplica {
                 known.rows += shard.len();
                 known.bytes += shard.bytes();
                 known.expiring += shard.with_ttl();
+                known.expiring_bytes += shard.bytes_with_ttl();
                 known.next_due_ms = earlier(known.next_due_ms, shard.next_due_ms());
             }
         }
@@ -111,11 +114,18 @@ impl TableReplica {
         if self.is_disc_only() { self.memory() } else { self.recent_sums().bytes }
     }
 
-    /// Returns the bytes of an in-memory replica, and whether any of the rows counted in them has an expiry.
+    /// Like [`recent_memory`](Self::recent_memory), for the rows that the node's memory limit cannot evict.
     #[must_use]
-    pub fn recent_memory_and_expiry(&self) -> (usize, bool) {
+    pub fn recent_unevictable_memory(&self, victims: Victims) -> usize {
+        if self.is_disc_only() {
+            return self.memory();
+        }
         let sums = self.recent_sums();
-        (sums.bytes, sums.expiring > 0)
+        match victims {
+            _ if self.bounds.are_defined() => sums.bytes,
+            Victims::All => 0,
+            Victims::Expiring | Victims::NextToExpire => sums.bytes - sums.expiring_bytes,
+        }
     }
 
     fn recent_sums(&self) -> TableTotals {

@@ -5,6 +5,7 @@
 mod commits;
 mod compat;
 mod dirty;
+mod evictor;
 pub(crate) mod hash_scan;
 mod pending;
 pub(crate) mod reading;
@@ -27,7 +28,9 @@ use crate::table::TableVersionRef;
 use crate::table_version::TableVersion;
 use removal::Removals;
 
+pub(crate) use evictor::Evictor;
 pub use pending::{PendingOp, Submitted};
+pub(crate) use removal::EXPIRY_PASS_MS;
 
 /// A version of a table whose rows are on this node. See [`TableVersion::local`].
 ///

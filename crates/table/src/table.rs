@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Feed, Subscription};
+use crate::local::Evictor;
 use crate::local::LocalRef;
 use crate::router::Router;
 use crate::router::remote_events::{Follower, SubscriptionStart};
@@ -30,7 +31,7 @@ pub struct Table {
 }
 
 /// The subscription feed, retry queues and router, which all tables of a catalog share.
-pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Router>);
+pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Weak<Evictor>, Arc<Router>);
 
 /// A reference to the table version that a reader should use.
 pub(crate) enum TableVersionRef<'t> {

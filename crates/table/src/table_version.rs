@@ -18,7 +18,7 @@ use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
 use crate::info_cache::InfoCache;
-use crate::local::StoredTable;
+use crate::local::{Evictor, StoredTable};
 use crate::router::Router;
 use crate::router::remote::Remote;
 use crate::schema::{AccessMode, Schema};
@@ -66,6 +66,8 @@ pub struct TableVersion {
     pub(crate) info_cache: Arc<Mutex<InfoCache>>,
     /// The queues in which conflicting writers wait for rows. Shared by all tables.
     pub(crate) retry_queues: Arc<RetryQueues>,
+    /// Enforces the node's memory limit. Shared by all tables, some of which it holds.
+    pub(crate) evictor: Weak<Evictor>,
     /// Whether commits must be durable before they are reported. Shared by all versions of the table.
     pub(crate) synced: Arc<AtomicBool>,
     /// Held while event publishing is switched on or off. The flag is true once the rows have moved to a
@@ -122,7 +124,7 @@ impl TableVersion {
     pub(crate) fn new(
         schema: Schema,
         backing: Backing,
-        (feed, retry_queues, router): Shared,
+        (feed, retry_queues, evictor, router): Shared,
         table: Weak<Table>,
     ) -> Self {
         let Backing { stored, replica, remote } = backing;
@@ -146,6 +148,7 @@ impl TableVersion {
             loads: Arc::default(),
             info_cache: Arc::default(),
             retry_queues,
+            evictor,
             synced: Arc::default(),
             subscribing: Mutex::new(false),
             origin: None,
@@ -158,7 +161,8 @@ impl TableVersion {
 
     /// Creates the version that succeeds `before`, whose rows move to `backing`.
     pub(crate) fn after(before: &Arc<Table>, schema: Schema, backing: Backing, table: Weak<Table>) -> Self {
-        let shared = (before.feed.clone(), before.retry_queues.clone(), before.router.clone());
+        let shared =
+            (before.feed.clone(), before.retry_queues.clone(), before.evictor.clone(), before.router.clone());
         let schema_history = if std::ptr::eq(before.store(), backing.replica.store()) && !before.is_remote() {
             before.schema_history.clone()
         } else {

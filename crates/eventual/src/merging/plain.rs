@@ -55,6 +55,7 @@ impl EventualReplica {
         };
         let is_live_and_plain = |row: Row| row.as_collection().is_none() && !row.is_expired(now_ms);
         if !replaces
+            || timestamp <= table.horizon.until()
             || !table.fits(body)
             || table.copy.spec().kind == Kind::Bag
             || !table.copy.get_including_expired(key).is_none_or(is_live_and_plain)

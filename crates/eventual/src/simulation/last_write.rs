@@ -110,7 +110,7 @@ impl History {
             49..52 => self.cluster.repair(place, other),
             52 => self.replace(place),
             _ if self.bug == Some(Bug::EarlyForgetting) => {
-                engine.table_numbered(STRINGS).unwrap().purge_tombstones(HybridTimestamp::LAST);
+                engine.table_numbered(STRINGS).unwrap().purge_tombstones(HybridTimestamp::LAST, |_| true);
             }
             _ => engine.forget(),
         }

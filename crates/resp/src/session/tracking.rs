@@ -3,6 +3,7 @@
 //! A connection writes invalidations only between commands, so one that follows a registration also follows the reply.
 
 use super::Session;
+use super::no_loop::Proof;
 use crate::command::argument::arg;
 use crate::command::{COMMANDS, Command, Family, Run, flag};
 use crate::protocol::{Args, ArgsBuf};
@@ -79,11 +80,12 @@ impl Session {
 
     fn track_keys(&self, command: &Command, args: Args<'_>, database: usize, is_covered: bool) {
         let reads = command.has(flag::READONLY) || matches!(command.run, Run::Script(_));
+        let writer = (self.queue.is_none() && Proof::of(command, args).is_some()).then(|| self.id());
         let indexes = command.key_indexes(args).filter(|_| command.family != Family::Table);
         for key in indexes.map(|index| arg(args, index)) {
             if command.may_write() {
                 // The change itself may arrive after the reply, too late for the client to read its own write.
-                self.host.invalidate_readers(database, key);
+                self.host.invalidate_readers(database, key, writer);
             }
             if reads && is_covered {
                 self.host.track_key(self.id(), database, key);

@@ -52,7 +52,7 @@ pub(crate) async fn run_invalidator(host: Arc<Host>) {
                 // Replace a subscription that has ended or could not start.
                 if !state.followed.contains(&database) && state.is_used(database) {
                     host.follow_changes(&mut state, database);
-                    host.invalidate_database(&state, database);
+                    host.invalidate_database(&mut state, database);
                 }
             }
             std::mem::take(&mut state.new)
@@ -119,7 +119,7 @@ impl Follower<'_> {
     }
 
     fn invalidate_all(&self) {
-        self.host.invalidate_database(&self.host.tracker.state.lock(), self.database);
+        self.host.invalidate_database(&mut self.host.tracker.state.lock(), self.database);
     }
 }
 
@@ -127,6 +127,6 @@ impl Drop for Follower<'_> {
     fn drop(&mut self) {
         let mut state = self.host.tracker.state.lock();
         state.followed.remove(&self.database);
-        self.host.invalidate_database(&state, self.database);
+        self.host.invalidate_database(&mut state, self.database);
     }
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 
 const BYTES_MAX: usize = 128 << 20;
+/// The table may take this fraction of the node's memory limit.
+const MEMORY_DIVISOR: u64 = 8;
 /// The estimated size of an entry, without its key and client IDs.
 const ENTRY_BYTES: usize = 96;
 
@@ -43,15 +45,23 @@ impl Readers {
         self.bytes += size(key, clients);
     }
 
+    pub(super) fn has(&self, database: usize, key: &[u8], client: u64) -> bool {
+        self.keys.get(&(database, key.into())).is_some_and(|clients| clients.binary_search(&client).is_ok())
+    }
+
     pub(super) fn take(&mut self, database: usize, key: &[u8]) -> Clients {
         let clients = self.keys.remove(&(database, key.into())).unwrap_or_default();
         self.bytes -= size(key, &clients);
         clients
     }
 
-    /// Removes a key if the memory limit is exceeded. The caller must invalidate it.
-    pub(super) fn take_excess(&mut self) -> Option<(Box<[u8]>, Clients)> {
-        if self.bytes <= BYTES_MAX {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+
+    /// Removes a key if the table is too large. The caller must invalidate it. `max_memory` is 0 if there is no limit.
+    pub(super) fn take_excess(&mut self, max_memory: u64) -> Option<(Box<[u8]>, Clients)> {
+        if self.bytes <= BYTES_MAX && (max_memory == 0 || self.bytes() <= max_memory / MEMORY_DIVISOR) {
             return None;
         }
         self.last_dropped = self.keys.range(&self.last_dropped..).chain(&self.keys).next()?.0.clone();
@@ -76,9 +86,9 @@ mod tests {
     fn keys_beyond_the_memory_limit_are_returned_for_invalidation() {
         let (mut readers, key) = (Readers::default(), vec![0; BYTES_MAX / 2]);
         readers.add(0, &key, 1, |_| true);
-        assert!(readers.take_excess().is_none());
+        assert!(readers.take_excess(0).is_none());
         readers.add(1, &key, 2, |_| true);
-        assert_eq!(readers.take_excess().unwrap().1[..], [1]);
-        assert!(readers.take_excess().is_none());
+        assert_eq!(readers.take_excess(0).unwrap().1[..], [1]);
+        assert!(readers.take_excess(0).is_none());
     }
 }

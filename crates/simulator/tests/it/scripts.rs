@@ -199,3 +199,11 @@ fn a_hundred_nodes_survive_joins_leaves_and_kills_at_constant_idle_traffic() {
         println!("{line}");
     }
 }
+
+#[test]
+fn a_full_cache_evicts_only_its_pages_and_revives_no_key_after_a_fault() {
+    let first = mnemon_testkit::Seed::of("eviction").random(0).below(1 << 32) * 4;
+    for seed in first..first + mnemon_testkit::scaled(2, 40) {
+        assert_passes(&Scenario { seed, nodes: 3, ..Scenario::for_conformance() }, Mode::Eviction);
+    }
+}

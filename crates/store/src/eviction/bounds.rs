@@ -7,12 +7,14 @@
 //! only while all shards are locked.
 
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{Policy, Victims};
+use super::{MemoryTotals, Policy, Victims};
 use crate::copy::{TableOptions, TableReplica, borrowed};
+use crate::kind::Kind;
 use crate::rows::Span;
 use crate::store::Store;
 
@@ -25,28 +27,32 @@ pub(crate) struct Bounds {
     is_tracked: AtomicBool,
     max_entries: AtomicU64,
     max_bytes: AtomicU64,
-    /// The replica's share of the node's memory limit, in bytes.
-    quota: AtomicU64,
+    /// Whether the node's memory limit evicts from the replica.
+    is_shared: AtomicBool,
+    pub(super) totals: Arc<MemoryTotals>,
+    /// The limit for which the shards' policies rank all rows. It is locked last, and moves with the shards in a swap.
+    ranked: Mutex<Option<Limit>>,
     /// Held during a change.
-    tracking: Mutex<Tracking>,
+    changing: Mutex<()>,
 }
 
-/// The state for which the shards' policies were built.
+/// What makes a replica evict.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Tracking {
-    victims: Option<Victims>,
-    /// The clock of the last swap, which has brought the policies of another replica.
-    swapped: u64,
+enum Limit {
+    Own,
+    Node(Victims),
 }
 
 impl Bounds {
-    pub(crate) fn new(spec: &TableOptions) -> Self {
+    pub(crate) fn new(spec: &TableOptions, totals: Arc<MemoryTotals>) -> Self {
         Self {
             is_tracked: AtomicBool::new(spec.is_bounded()),
             max_entries: AtomicU64::new(spec.max_entries.unwrap_or(UNLIMITED)),
             max_bytes: AtomicU64::new(spec.max_bytes.unwrap_or(UNLIMITED)),
-            quota: AtomicU64::new(UNLIMITED),
-            tracking: Mutex::new(Tracking { victims: spec.is_bounded().then_some(Victims::All), swapped: 0 }),
+            is_shared: AtomicBool::new(false),
+            totals,
+            ranked: Mutex::new(spec.is_bounded().then_some(Limit::Own)),
+            changing: Mutex::default(),
         }
     }
 
@@ -65,9 +71,10 @@ impl Bounds {
         Some(self.max_bytes.load(Ordering::Acquire)).filter(|max| *max != UNLIMITED)
     }
 
+    /// The totals of the node's memory limit, if it evicts from the replica.
     #[inline]
-    pub(crate) fn quota(&self) -> Option<u64> {
-        Some(self.quota.load(Ordering::Acquire)).filter(|max| *max != UNLIMITED)
+    pub(crate) fn shared_totals(&self) -> Option<&MemoryTotals> {
+        self.is_shared.load(Ordering::Relaxed).then_some(&*self.totals)
     }
 
     /// Whether the table's definition has a limit.
@@ -83,75 +90,77 @@ impl Store {
         if copy.is_disc_only() {
             return;
         }
-        let mut tracking = copy.bounds.tracking.lock();
+        let _changing = copy.bounds.changing.lock();
         let is_bounded = max_entries.is_some() || max_bytes.is_some();
         if is_bounded {
             // Queue all rows before the limits apply, or only the newest rows could be evicted.
-            self.track(copy, &mut tracking, Some(Victims::All));
+            self.track(copy, Some(Limit::Own), 0);
         }
         copy.bounds.max_entries.store(max_entries.unwrap_or(UNLIMITED), Ordering::Release);
         copy.bounds.max_bytes.store(max_bytes.unwrap_or(UNLIMITED), Ordering::Release);
-        if !is_bounded && copy.bounds.quota().is_none() {
-            self.track(copy, &mut tracking, None);
+        if !is_bounded && copy.bounds.shared_totals().is_none() {
+            self.track(copy, None, 0);
         }
     }
 
-    /// Sets a replica's share of the node's memory, and the rows that are evicted above it. O(rows) if those differ
-    /// from the last call's. Does nothing for a replica that is disk-only or has its own bounds.
-    pub fn set_quota(&self, copy: &TableReplica, quota: Option<(u64, Victims)>) {
-        let mut tracking = copy.bounds.tracking.lock();
-        if !copy.is_disc_only() && !copy.bounds.are_defined() {
-            self.track(copy, &mut tracking, quota.map(|(_, victims)| victims));
-            copy.bounds.quota.store(quota.map_or(UNLIMITED, |(bytes, _)| bytes), Ordering::Release);
+    /// Sets the rows that the node's memory limit may evict from a replica. O(rows) if they differ from the last
+    /// call's. Returns `false` and does nothing for a replica that is ordered or disk-only, or has its own bounds.
+    ///
+    /// The rows that exist already rank as if `age` rows had been written since.
+    pub fn set_victims(&self, copy: &TableReplica, victims: Option<Victims>, age: u32) -> bool {
+        let _changing = copy.bounds.changing.lock();
+        let is_shared =
+            !copy.is_disc_only() && copy.spec().kind != Kind::OrderedSet && !copy.bounds.are_defined();
+        if is_shared {
+            self.track(copy, victims.map(Limit::Node), age);
         }
+        is_shared
     }
 
-    fn track(&self, copy: &TableReplica, tracking: &mut Tracking, victims: Option<Victims>) {
-        let wanted = Tracking { victims, swapped: copy.swapped() };
-        if std::mem::replace(tracking, wanted) == wanted || victims.is_none() && !copy.is_bounded() {
+    fn track(&self, copy: &TableReplica, limit: Option<Limit>, age: u32) {
+        if *copy.bounds.ranked.lock() == limit && copy.is_bounded() == limit.is_some() {
             return;
         }
-        copy.suspend_quota();
         self.any_bounded.store(true, Ordering::SeqCst);
-        copy.set_tracked(victims);
-        if victims.is_some() {
-            copy.queue_existing_rows();
+        let swapped = copy.swapped();
+        copy.set_tracked(limit);
+        if limit.is_some() {
+            copy.queue_existing_rows(age);
+            // After a swap, some of these rows were another replica's, and the next call starts again.
+            let _no_swap = copy.shards[0].read();
+            if copy.swapped() == swapped {
+                *copy.bounds.ranked.lock() = limit;
+            }
         }
     }
 }
 
 impl TableReplica {
-    /// Whether the replica is limited to a share of the node's memory.
-    #[must_use]
-    pub fn has_quota(&self) -> bool {
-        self.bounds.quota().is_some()
-    }
-
-    /// Lifts the quota until the next [`Store::set_quota`], and keeps the ranking of the rows.
-    pub fn suspend_quota(&self) {
-        self.bounds.quota.store(UNLIMITED, Ordering::Release);
-    }
-
     /// Exchanges the totals of two replicas whose shards are locked and have been swapped.
     pub(crate) fn swap_totals(&self, other: &Self) {
         for (own, others) in [(&self.entries, &other.entries), (&self.bytes, &other.bytes)] {
             own.store(others.swap(own.load(Ordering::Relaxed), Ordering::Relaxed), Ordering::Relaxed);
         }
-        let is_tracked = other.bounds.is_tracked.swap(self.is_bounded(), Ordering::Relaxed);
-        self.bounds.is_tracked.store(is_tracked, Ordering::Relaxed);
-        // The quotas were computed for the previous rows.
-        self.suspend_quota();
-        other.suspend_quota();
+        let (own, other) = (&self.bounds, &other.bounds);
+        std::mem::swap(&mut *own.ranked.lock(), &mut *other.ranked.lock());
+        for (own, others) in [(&own.is_tracked, &other.is_tracked), (&own.is_shared, &other.is_shared)] {
+            own.store(others.swap(own.load(Ordering::Relaxed), Ordering::Relaxed), Ordering::Relaxed);
+        }
     }
 
-    fn set_tracked(&self, victims: Option<Victims>) {
+    fn set_tracked(&self, limit: Option<Limit>) {
         let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.write()).collect();
         let entries: usize = shards.iter().map(|shard| shard.len()).sum();
         let bytes: usize = shards.iter().map(|shard| shard.bytes()).sum();
         self.entries.store(entries as i64, Ordering::Relaxed);
         self.bytes.store(bytes as i64, Ordering::Relaxed);
-        self.bounds.is_tracked.store(victims.is_some(), Ordering::Relaxed);
-        let policy = || victims.map(|victims| Policy::new(self.spec().kind, victims));
+        *self.bounds.ranked.lock() = None;
+        self.bounds.is_tracked.store(limit.is_some(), Ordering::Relaxed);
+        self.bounds.is_shared.store(matches!(limit, Some(Limit::Node(_))), Ordering::Relaxed);
+        let policy = || match limit? {
+            Limit::Own => Some(Policy::new(self.spec().kind)),
+            Limit::Node(victims) => Some(Policy::shared(victims, &self.bounds.totals)),
+        };
         let replaced: Vec<_> = shards.iter_mut().map(|shard| shard.replace_policy(policy())).collect();
         // Free the queues after releasing the locks.
         drop(shards);
@@ -160,7 +169,7 @@ impl TableReplica {
 
     /// Adds all rows to the eviction policies, one page per lock acquisition. A row that is inserted meanwhile may
     /// be queued twice, like one that is deleted and inserted again.
-    fn queue_existing_rows(&self) {
+    fn queue_existing_rows(&self, age: u32) {
         for shard in &self.shards {
             let mut from = Bound::Unbounded;
             loop {
@@ -168,7 +177,7 @@ impl TableReplica {
                 let mut shard = shard.write();
                 // Only rows on disk can be unreadable.
                 let Ok(page) = shard.rows.page(span, usize::MAX, None) else { break };
-                page.rows.iter().for_each(|row| shard.queue_for_eviction(self.at(row.key()), row));
+                page.rows.iter().for_each(|row| shard.queue_for_eviction(self.at(row.key()), row, age));
                 match page.stopped_at {
                     Some(position) => from = Bound::Excluded(position),
                     None => break,

@@ -1,32 +1,41 @@
 //! The approximate set of recently evicted rows, in about two bytes per row.
 //!
-//! Each row has one slot, in which its fingerprint stays until another row takes the slot.
+//! Each row has two adjacent slots, and its fingerprint stays in one of them until another row takes the slot. The choice
+//! varies, so that two rows which are evicted in turn do not displace each other forever.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 #[derive(Default)]
-pub(super) struct Ghosts(Box<[u16]>);
+pub(super) struct Ghosts {
+    pairs: Box<[[u16; 2]]>,
+    insertions: u64,
+}
 
 impl Ghosts {
     /// Adds a row, which is remembered for about `rows` further calls. Forgets all if `rows` has changed greatly.
     pub(super) fn insert(&mut self, name: &impl Hash, rows: usize) {
-        let slots = rows.max(4);
-        if !(slots / 2..=slots * 2).contains(&self.0.len()) {
-            self.0 = vec![0; slots].into();
+        let pairs = (rows / 2).max(2);
+        if !(pairs / 2..=pairs * 2).contains(&self.pairs.len()) {
+            self.pairs = vec![[0; 2]; pairs].into();
         }
-        let (slot, fingerprint) = self.locate(name);
-        self.0[slot] = fingerprint;
+        self.insertions += 1;
+        let (pair, fingerprint) = self.locate(name);
+        self.pairs[pair][hash_of(&self.insertions) as usize % 2] = fingerprint;
     }
 
     pub(super) fn contains(&self, name: &impl Hash) -> bool {
-        let location = (!self.0.is_empty()).then(|| self.locate(name));
-        location.is_some_and(|(slot, fingerprint)| self.0[slot] == fingerprint)
+        let location = (!self.pairs.is_empty()).then(|| self.locate(name));
+        location.is_some_and(|(pair, fingerprint)| self.pairs[pair].contains(&fingerprint))
     }
 
     fn locate(&self, name: &impl Hash) -> (usize, u16) {
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
-        ((hash >> 16) as usize % self.0.len(), hash as u16 | 1)
+        let hash = hash_of(name);
+        ((hash >> 16) as usize % self.pairs.len(), hash as u16 | 1)
     }
+}
+
+fn hash_of(value: &impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 #[cfg(test)]

@@ -70,8 +70,8 @@ impl Maintenance {
     /// deleted in a separate commit so that writers are not delayed.
     pub fn expire_rows(&self) -> usize {
         let (now_ms, monotonic_ms) = (self.store().now_ms(), self.store().monotonic_ms());
-        let must_evict = self.assign_quotas();
-        if !self.store().take_written() && !must_evict && self.next_removal.is_later(now_ms, monotonic_ms) {
+        self.enforce_memory_limit();
+        if !self.store().take_written() && self.next_removal.is_later(now_ms, monotonic_ms) {
             return 0;
         }
         let (mut expired, mut left_ms) = (0, u64::MAX);

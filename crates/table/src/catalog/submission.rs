@@ -206,7 +206,10 @@ impl Catalog {
 
     fn evict_if_over_limit(&self, commit: &Commit<'_>) {
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
-            let over = self.store().copy(op.table).is_ok_and(|copy| copy.is_over_bounds());
+            let over = self
+                .store()
+                .copy(op.table)
+                .is_ok_and(|copy| copy.is_over_bounds() || copy.node_excess(false) > 0);
             if over && let Some(table) = self.directory().replicas().find(|table| table.id() == op.table) {
                 table.evict_if_over_limit(op.op.key());
             }

@@ -11,6 +11,7 @@ use mnemon_store::{
 use super::encoding::{database_index, definition};
 use crate::error::{TableError, describe_stored_table};
 use crate::feed::Feed;
+use crate::local::Evictor;
 use crate::router::Router;
 use crate::schema::{AttributeType, Placement, Schema, SchemaBuilder, Storage};
 use crate::table::{Shared, Table};
@@ -27,6 +28,7 @@ pub(crate) struct LocalGroup {
     pub(crate) replica: Arc<dyn Replica>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) retry_queues: Arc<RetryQueues>,
+    pub(crate) evictor: Arc<Evictor>,
     pub(crate) router: Arc<Router>,
     /// The handles of `db0`…`db15`. They are never removed, so a client finds one without loading the directory.
     databases: [OnceLock<Arc<Table>>; DATABASES],
@@ -50,6 +52,7 @@ impl LocalGroup {
             replica: engine(config),
             feed,
             retry_queues: Arc::default(),
+            evictor: Arc::default(),
             router: Arc::default(),
             databases: [const { OnceLock::new() }; DATABASES],
             // The first IDs are reserved for the databases, regardless of the order in which they are first used.
@@ -103,7 +106,7 @@ impl LocalGroup {
 
     /// Returns handles to the subscription feed, retry queues and router, which all tables share.
     pub(crate) fn shared(&self) -> Shared {
-        (self.feed.clone(), self.retry_queues.clone(), self.router.clone())
+        (self.feed.clone(), self.retry_queues.clone(), Arc::downgrade(&self.evictor), self.router.clone())
     }
 
     /// The store that holds the rows.

@@ -25,11 +25,14 @@ const PROPOSED_EVICTIONS: usize = 64;
 /// Maximum number of unanswered proposals before eviction waits. Lowering a bound can leave millions of victims.
 const MAX_PENDING_REMOVALS: usize = 1_024;
 
+/// The age from which an unanswered proposal shows that the table has no quorum.
+const STALLED_MS: u64 = 3_000;
+
 /// Maximum number of expired fields that one operation removes from a hash.
 const PURGED_FIELDS: u32 = 1_024;
 
 /// The approximate time limit of one expiry pass over a table.
-const EXPIRY_PASS_MS: u64 = 100;
+pub(crate) const EXPIRY_PASS_MS: u64 = 100;
 
 /// Proposed removals that are awaiting their results, in proposal order.
 #[derive(Default)]
@@ -40,6 +43,8 @@ struct Removal {
     keys: Vec<Box<[u8]>>,
     /// The memory used by the rows.
     bytes: u64,
+    /// The monotonic time of the proposal.
+    since_ms: u64,
     answer: CommitResult<Result<Applied, StoreError>>,
 }
 
@@ -62,18 +67,31 @@ impl Removal {
 }
 
 impl LocalTable {
-    /// Evicts rows while the table is over its bounds.
+    /// Evicts rows while the table is over its bounds, or the node is over its memory limit.
     #[inline]
     pub(crate) fn evict_if_over_limit(&self, near: Option<&[u8]>) {
         if self.copy().is_over_bounds() {
             self.evict(near.unwrap_or_default());
+        } else if self.node_excess() > 0
+            && let Some(evictor) = self.evictor.upgrade()
+        {
+            evictor.evict(self);
+        }
+    }
+
+    /// The bytes that the node must evict after a write to this table. A leader starts earlier, so that followers with
+    /// the same limit rarely choose victims too.
+    #[inline]
+    pub(crate) fn node_excess(&self) -> u64 {
+        match self.copy().node_excess(true) {
+            excess if excess == 0 || !self.answers_at_once() && self.replica().deletes_expired() => excess,
+            _ => self.copy().node_excess(false),
         }
     }
 
     #[cold]
     fn evict(&self, near: &[u8]) {
-        // The leader does not know the quota of a follower.
-        if !self.replica().deletes_expired() && !self.copy().has_quota() {
+        if !self.replica().deletes_expired() {
             return;
         }
         if !self.replica().answers_at_once() {
@@ -81,19 +99,62 @@ impl LocalTable {
         }
         for _ in 0..EVICTION_BATCH {
             let Some(row) = self.copy().victim(near) else { return };
-            let answer =
-                self.replica().commit_one(self.copy(), self.store().now_ms(), &delete(&row, Cause::Evicted));
-            if !matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_))))))) {
-                // The row was written concurrently or the table is write-locked, so return the row to the
-                // eviction policy.
-                self.copy().keep(row.key());
-            } else {
-                self.stored.evicted.fetch_add(1, Ordering::Relaxed);
-            }
+            self.evict_now(&row);
             if !self.copy().is_over_bounds() {
                 return;
             }
         }
+    }
+
+    /// Returns whether the row was removed.
+    fn evict_now(&self, row: &Row) -> bool {
+        let answer =
+            self.replica().commit_one(self.copy(), self.store().now_ms(), &delete(row, Cause::Evicted));
+        let is_removed = matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_)))))));
+        if is_removed {
+            self.stored.evicted.fetch_add(1, Ordering::Relaxed);
+        } else {
+            // The row was written concurrently, or the table is write-locked.
+            self.copy().keep(row.key());
+        }
+        is_removed
+    }
+
+    /// Evicts rows that the node's memory limit has chosen. Returns how many were removed or proposed for removal.
+    pub(super) fn remove_victims(&self, rows: &[Row]) -> usize {
+        if self.replica().answers_at_once() {
+            return rows.iter().filter(|row| self.evict_now(row)).count();
+        }
+        let mut removals = self.stored.removals.0.lock();
+        let has_room = removals.len() < MAX_PENDING_REMOVALS;
+        let (victims, kept): (Vec<_>, Vec<_>) =
+            rows.iter().cloned().partition(|row| has_room && !self.is_locked(row));
+        if !victims.is_empty() {
+            removals.push_back(self.propose_removal(&victims, Cause::Evicted, self.store().now_ms()));
+        }
+        drop(removals);
+        kept.iter().for_each(|row| self.copy().keep(row.key()));
+        victims.len()
+    }
+
+    /// The bytes of the rows whose removal is proposed and not yet answered, unless finding out would block.
+    pub(super) fn pending_removal_bytes(&self) -> Option<u64> {
+        let mut removals = self.stored.removals.0.try_lock()?;
+        if !self.copy().is_held() {
+            self.settle_removals(&mut removals);
+        }
+        Some(removals.iter().map(|removal| removal.bytes).sum())
+    }
+
+    /// Whether removals cannot be applied now, for example because the table is fenced or has no quorum.
+    pub(crate) fn cannot_remove(&self) -> bool {
+        let is_stalled = |removals: &VecDeque<Removal>| {
+            let is_overdue =
+                |first: &Removal| self.store().monotonic_ms().saturating_sub(first.since_ms) > STALLED_MS;
+            removals.len() >= MAX_PENDING_REMOVALS || removals.front().is_some_and(is_overdue)
+        };
+        self.copy().is_write_locked()
+            || self.stored.removals.0.try_lock().is_some_and(|removals| is_stalled(&removals))
     }
 
     /// Milliseconds until rows may need deleting, assuming no further writes. 0 means now, or as soon as the
@@ -113,7 +174,9 @@ impl LocalTable {
     /// not depend on this, since they already treat expired rows as absent.
     pub fn expire(&self, limit: usize) -> usize {
         // Evict here too, because a write that had to queue behind a transaction skips its own eviction step.
-        self.evict_if_over_limit(None);
+        if self.copy().is_over_bounds() {
+            self.evict(&[]);
+        }
         if !self.replica().deletes_expired() {
             return self
                 .stored
@@ -200,7 +263,7 @@ impl LocalTable {
     }
 
     /// Whether a transaction is prepared to write the row. Its removal would wait, and hold up the other rows of that commit.
-    fn is_locked(&self, row: &Row) -> bool {
+    pub(super) fn is_locked(&self, row: &Row) -> bool {
         self.store().pending.covers(self.id(), Some(row.key()))
     }
 
@@ -234,6 +297,7 @@ impl LocalTable {
             cause,
             keys: rows.iter().map(|row| row.key().into()).collect(),
             bytes: rows.iter().map(|row| row.memory() as u64).sum(),
+            since_ms: self.store().monotonic_ms(),
             answer: self.replica().commit(&commit),
         }
     }

@@ -64,6 +64,35 @@ fn a_broadcast_covers_its_prefixes_in_the_databases_that_the_user_may_read() {
 }
 
 #[test]
+fn noloop_hides_a_clients_own_writes_and_no_others() {
+    // Each list ends with a key that exists. Some of its commands change nothing.
+    let writes = [
+        "SET k 1; SET k 1; SETEX k 100 1; PSETEX k 100000 1; MSET k 1; DEL k; SETNX k 1; UNLINK k; SET k 1 NX",
+        "INCR k; DECR k; INCRBY k 0; DECRBY k 0; EXPIRE k 100; PEXPIRE k 100000; PERSIST k",
+        "HSET k f 1; HSET k f 1; HMSET k f 1; HINCRBY k f 0; HSETNX k g 1; HDEL k g",
+        "SADD k a b; SREM k a",
+        "LPUSH k a; RPUSH k b",
+    ];
+    for options in ["BCAST NOLOOP", "NOLOOP"] {
+        let (_server, mut own, mut other) = start(&format!("CLIENT TRACKING ON {options}"));
+        for commands in writes {
+            run(&mut own, &format!("EXISTS k first; {commands}"));
+            run(&mut other, "SET first 1; DEL k");
+            expect(&mut own, &["first", "k"]);
+        }
+    }
+}
+
+#[test]
+fn a_write_that_changes_nothing_does_not_hide_the_next_change() {
+    let (_server, mut own, mut other) = start("SET k 1; CLIENT TRACKING ON BCAST NOLOOP");
+    run(&mut own, "SET k 2 NX; DEL absent; PERSIST k");
+    assert!(own.say("LPUSH k a").is_error());
+    run(&mut other, "SET k 3; SET absent 1");
+    expect(&mut own, &["k", "absent"]);
+}
+
+#[test]
 fn contradictory_options_are_refused_and_reset_ends_tracking() {
     let (_server, mut reader, _) = start("CLIENT TRACKING ON");
     for options in ["BCAST", "PREFIX a", "OPTIN OPTOUT", "REDIRECT 999"] {

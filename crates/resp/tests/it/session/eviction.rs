@@ -73,7 +73,7 @@ fn volatile_ttl_evicts_the_keys_that_expire_first() {
 }
 
 #[test]
-fn the_largest_database_makes_room_also_after_a_swap() {
+fn an_old_database_makes_room_also_after_a_swap() {
     let (node, mut client) = cache("allkeys-lfu");
     fill(&mut client, 0..10_000, "");
     client.set_up(&["SWAPDB 0 1"]);
@@ -81,6 +81,92 @@ fn the_largest_database_makes_room_also_after_a_swap() {
     node.catalog.maintenance().maintain();
     assert_eq!(present(&mut client, 0..1_000), 1_000);
     assert!((LIMIT - 1_000..=LIMIT).contains(&node.catalog.memory_bytes()));
+}
+
+/// A cache, and a client for each of `db0` and `db1`.
+fn two_databases(policy: &str) -> (Node, Client, Client) {
+    let (node, first) = cache(policy);
+    let mut second = node.client();
+    second.set_up(&["SELECT 1", "SET k v EX 1"]);
+    node.catalog.maintenance().maintain();
+    (node, first, second)
+}
+
+#[test]
+fn sessions_beside_persistent_keys_outlast_the_cache_in_another_database() {
+    for policy in ["volatile-lru", "volatile-ttl"] {
+        let (node, mut app, mut pages) = two_databases(policy);
+        fill(&mut app, 0..4_000, "");
+        let persistent = node.catalog.maintenance().unevictable_bytes();
+        for turn in 0..100 {
+            fill(&mut app, 10_000 + turn..10_001 + turn, "EX 1000");
+            fill(&mut pages, 100 * turn..100 * (turn + 1), "EX 100");
+            assert_eq!(present(&mut app, 10_000..10_100), turn + 1, "{policy}");
+        }
+        assert_eq!(node.catalog.maintenance().unevictable_bytes(), persistent);
+        assert!((LIMIT - 1_000..=LIMIT).contains(&node.catalog.memory_bytes()));
+    }
+}
+
+#[test]
+fn a_database_that_is_no_longer_read_gives_up_its_memory() {
+    let (_node, mut idle, mut busy) = two_databases("allkeys-lru");
+    fill(&mut idle, 0..6_000, "");
+    assert_eq!(present(&mut idle, 0..6_000), 6_000);
+    let mut misses = Vec::new();
+    for _ in 0..12 {
+        let absent = (0..5_000).filter(|key| {
+            let is_absent = present(&mut busy, *key..key + 1) == 0;
+            fill(&mut busy, *key..key + usize::from(is_absent), "");
+            is_absent
+        });
+        misses.push(absent.count());
+    }
+    assert_eq!(misses.last(), Some(&0), "{misses:?}");
+}
+
+#[test]
+fn keys_from_before_the_limit_are_evicted_from_the_largest_database_first() {
+    let node = Node::new();
+    let (mut sessions, mut pages) = (node.client(), node.client());
+    pages.set_up(&["SELECT 1"]);
+    fill(&mut sessions, 0..100, "");
+    fill(&mut pages, 0..10_000, "");
+    pages.set_up(&[&format!("CONFIG SET maxmemory {LIMIT} maxmemory-policy allkeys-lru")]);
+    node.catalog.maintenance().maintain();
+    assert!(node.catalog.memory_bytes() <= LIMIT);
+    assert_eq!(present(&mut sessions, 0..100), 100);
+}
+
+#[test]
+fn a_lock_is_not_evicted_in_place_of_an_earlier_one_with_its_name() {
+    let (_node, mut app, mut pages) = two_databases("volatile-lru");
+    for turn in 0..2_000 {
+        app.set_up(&["SET lock owner NX EX 100"]);
+        fill(&mut pages, 10 * turn..10 * (turn + 1), "EX 100");
+        assert_eq!(app.say("DEL lock"), ":1\r\n", "turn {turn}");
+    }
+}
+
+#[test]
+fn a_large_value_displaces_older_keys_of_any_database() {
+    let (node, mut first, mut second) = two_databases("allkeys-lru");
+    fill(&mut first, 0..10_000, "");
+    second.say("SETRANGE large 500000 x");
+    node.catalog.maintenance().maintain();
+    assert_eq!(second.say("STRLEN large"), ":500001\r\n");
+    assert!(node.catalog.memory_bytes() <= LIMIT);
+}
+
+#[test]
+fn tracked_keys_count_towards_the_limit_and_take_at_most_an_eighth_of_it() {
+    let (node, mut client) = cache("allkeys-lru");
+    fill(&mut client, 0..10_000, "");
+    client.set_up(&["CLIENT TRACKING ON"]);
+    present(&mut client, 0..10_000);
+    node.host.check_max_memory();
+    node.catalog.maintenance().maintain();
+    assert!(node.catalog.memory_bytes().abs_diff(LIMIT - LIMIT / 8) < 1_000);
 }
 
 #[test]

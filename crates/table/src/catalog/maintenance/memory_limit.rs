@@ -1,26 +1,38 @@
-//! Keeps a node's rows within a memory limit by evicting keys from `db0` to `db15`.
+//! Keeps a node within a memory limit by evicting keys from `db0` to `db15`.
 //!
-//! Each maintenance pass divides the memory that other rows leave into quotas: first among the databases, then among
-//! the partitions of each. The largest shrink first. A replica with a quota evicts like a table with `MAXBYTES`.
+//! Each maintenance pass measures the room that is left under the limit. Writes to the databases count against that
+//! room, and evict once it is used up. The pass itself evicts for all other growth.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use mnemon_store::Victims;
 use parking_lot::Mutex;
 
 use super::Maintenance;
-use crate::directory::{DATABASE_NAMES, DATABASES};
-use crate::local::{LocalRef, LocalTable};
+use crate::directory::DATABASE_NAMES;
+use crate::local::{EXPIRY_PASS_MS, LocalRef, LocalTable};
 
-/// A leader keeps this fraction of its quota free, so that followers with the same quota rarely have to evict too.
+/// A leader keeps this fraction of the evictable bytes free.
 const LEADER_MARGIN_DIVISOR: u64 = 32;
+/// The tombstones of eventual databases may take this fraction of the limit.
+const TOMBSTONE_DIVISOR: u64 = 4;
+/// The most batches of victims that one pass tries to evict.
+const PASS_BATCHES: usize = 10_000;
+/// Loaded rows rank as if one row had been written since for each so many bytes of their database.
+const BYTES_PER_AGE: usize = 256;
+const MAX_AGE: usize = 1 << 30;
+/// More room than writes can use between two passes.
+const UNLIMITED: i64 = i64::MAX / 2;
 
 #[derive(Default)]
 pub(super) struct MemoryLimit {
     /// The limit in bytes, and the keys that are evicted above it.
     wanted: Mutex<Option<(u64, Victims)>>,
-    /// Whether replicas may have quotas. Held while they are assigned.
-    has_quotas: Mutex<bool>,
+    /// Whether replicas may have victims. Held while the room is measured.
+    is_applied: Mutex<bool>,
+    /// The bytes outside of tables that count towards the limit.
+    other_bytes: AtomicU64,
 }
 
 impl Maintenance {
@@ -29,126 +41,107 @@ impl Maintenance {
     pub fn set_memory_limit(&self, limit: Option<(u64, Victims)>) {
         let previous = std::mem::replace(&mut *self.memory_limit.wanted.lock(), limit);
         if previous.is_some() && previous != limit {
-            let _assigning = self.memory_limit.has_quotas.lock();
-            self.directory.load().replicas().for_each(|table| table.copy().suspend_quota());
+            let _measuring = self.memory_limit.is_applied.lock();
+            self.store().set_room(UNLIMITED, 0);
         }
     }
 
-    /// The bytes of all tables from which the memory limit cannot evict. O(tables).
-    #[must_use]
-    pub fn unevictable_bytes(&self) -> u64 {
-        let Some((_, victims)) = *self.memory_limit.wanted.lock() else { return self.unevictable_with(&[]) };
-        self.unevictable_with(&self.measure_databases(victims))
+    /// Sets the bytes outside of tables that count towards the memory limit.
+    pub fn set_other_bytes(&self, bytes: u64) {
+        self.memory_limit.other_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    fn unevictable_with(&self, databases: &[Vec<Usage>]) -> u64 {
-        let measured = BTreeMap::from_iter(databases.iter().flatten().map(|of| (of.table.id(), of.fixed())));
-        let mut bytes = 0;
+    /// The bytes that count towards the memory limit and that it cannot evict. O(tables).
+    #[must_use]
+    pub fn unevictable_bytes(&self) -> u64 {
+        let Some((_, victims)) = *self.memory_limit.wanted.lock() else { return self.used_bytes() };
+        let databases = BTreeSet::from_iter(self.databases().flatten().map(|table| table.id()));
+        self.bytes_with(|table| match databases.contains(&table.id()) {
+            true => table.copy().recent_unevictable_memory(victims),
+            false => table.copy().recent_memory(),
+        })
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.bytes_with(|table| table.copy().recent_memory())
+    }
+
+    fn bytes_with(&self, row_bytes: impl Fn(&LocalTable) -> usize) -> u64 {
+        let mut bytes = self.memory_limit.other_bytes.load(Ordering::Relaxed);
         self.directory.load().replicas().for_each(|table| {
-            bytes +=
-                measured.get(&table.id()).copied().unwrap_or_else(|| table.copy().recent_memory() as u64);
+            bytes += row_bytes(table) as u64 + table.replica().tombstone_bytes(table.id());
         });
         bytes
     }
 
-    /// Updates the quotas, and returns whether a replica exceeds its own.
-    pub(super) fn assign_quotas(&self) -> bool {
-        let mut has_quotas = self.memory_limit.has_quotas.lock();
-        let Some((limit, victims)) = *self.memory_limit.wanted.lock() else {
-            if std::mem::take(&mut *has_quotas) {
-                self.directory
-                    .load()
-                    .replicas()
-                    .for_each(|table| table.store().set_quota(table.copy(), None));
-            }
-            return false;
-        };
-        *has_quotas = true;
-        let databases = self.measure_databases(victims);
-        let sizes = |replicas: &[Usage]| {
-            Vec::from_iter(replicas.iter().filter(|of| of.has_victims).map(|of| of.bytes))
-        };
-        let totals = databases.iter().map(|replicas| sizes(replicas).iter().sum()).collect();
-        let per_database = level(totals, limit.saturating_sub(self.unevictable_with(&databases)));
-        for replicas in &databases {
-            let share = level(sizes(replicas), per_database);
-            for usage @ Usage { table, .. } in replicas {
-                let leads = !table.answers_at_once() && table.replica().deletes_expired();
-                let margin = if leads { share / LEADER_MARGIN_DIVISOR } else { 0 };
-                // The shares exclude the rows of a replica that has no victims yet.
-                table.store().set_quota(table.copy(), Some((usage.fixed() + share - margin, victims)));
+    /// Applies the current limit, and evicts for at most about 100 ms.
+    pub(super) fn enforce_memory_limit(&self) {
+        let tables = self.measure_room();
+        let Some(trigger) = tables.iter().max_by_key(|table| table.node_excess()) else { return };
+        let until_ms = self.store().monotonic_ms().saturating_add(EXPIRY_PASS_MS);
+        for _ in 0..PASS_BATCHES {
+            if !self.local.evictor.evict(trigger) || self.store().monotonic_ms() >= until_ms {
+                break;
             }
         }
-        databases.iter().flatten().any(|of| of.table.copy().is_over_bounds())
     }
 
-    /// Measures this node's loaded, in-memory replicas of each database.
-    fn measure_databases(&self, victims: Victims) -> Vec<Vec<Usage>> {
-        let replicas = |number: usize| {
-            let found: Vec<_> = match self.directory.load().partitions_of(DATABASE_NAMES[number]) {
-                Some(of) => {
-                    of.names().iter().filter_map(|name| self.directory.load().partition_here(name)).collect()
-                }
+    /// Returns the replicas that the limit evicts from.
+    fn measure_room(&self) -> Vec<LocalRef<'static>> {
+        let mut is_applied = self.memory_limit.is_applied.lock();
+        let Some((limit, victims)) = *self.memory_limit.wanted.lock() else {
+            if std::mem::take(&mut *is_applied) {
+                self.local.evictor.set_tables(Vec::new(), Victims::All);
+                self.directory.load().replicas().for_each(|table| {
+                    table.store().set_victims(table.copy(), None, 0);
+                    table.replica().limit_tombstones(table.id(), None);
+                });
+            }
+            return Vec::new();
+        };
+        if !std::mem::replace(&mut *is_applied, true) {
+            // Nothing may be evicted before all rows are ranked.
+            self.store().set_room(UNLIMITED, 0);
+        }
+        let tables = Vec::from_iter(self.databases().flat_map(|replicas| rank(replicas, victims)));
+        let eventual = Vec::from_iter(tables.iter().filter(|table| table.schema().is_eventual()));
+        for table in &eventual {
+            let bytes = limit / TOMBSTONE_DIVISOR / eventual.len() as u64;
+            table.replica().limit_tombstones(table.id(), Some((bytes, victims)));
+        }
+        self.local.evictor.set_tables(tables.iter().map(|table| table.kept()).collect(), victims);
+        let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(UNLIMITED).min(UNLIMITED);
+        let margin = limit.saturating_sub(self.unevictable_bytes()) / LEADER_MARGIN_DIVISOR;
+        self.store().set_room(signed(limit) - signed(self.used_bytes()), signed(margin));
+        tables
+    }
+
+    /// For each database, this node's loaded replicas of it or of its partitions.
+    fn databases(&self) -> impl Iterator<Item = Vec<LocalRef<'static>>> {
+        DATABASE_NAMES.iter().enumerate().map(|(number, name)| {
+            let directory = self.directory.load();
+            let found: Vec<_> = match directory.partitions_of(name) {
+                Some(of) => of.names().iter().filter_map(|name| directory.partition_here(name)).collect(),
                 None => self.local.used_database(number).cloned().into_iter().collect(),
             };
-            let is_in_memory = |table: &&LocalTable| table.copy().is_open() && !table.copy().is_disc_only();
-            found
-                .iter()
-                .filter_map(|table| table.here())
-                .filter(is_in_memory)
-                .map(|table| Usage::measure(table, victims))
-                .collect()
-        };
-        (0..DATABASES).map(replicas).collect()
+            let loaded = found.iter().filter_map(|table| table.here()).filter(|table| table.copy().is_open());
+            loaded.map(LocalTable::kept).collect()
+        })
     }
 }
 
-/// One reading of a replica. With separate readings, the first keys with a TTL could arrive in between and count as
-/// unevictable.
-struct Usage {
-    table: LocalRef<'static>,
-    bytes: u64,
-    has_victims: bool,
-}
-
-impl Usage {
-    fn measure(table: &LocalTable, victims: Victims) -> Self {
-        let (bytes, has_expiring) = table.copy().recent_memory_and_expiry();
-        Self {
-            table: table.kept(),
-            bytes: bytes as u64,
-            has_victims: victims == Victims::All || has_expiring,
-        }
-    }
-
-    /// The bytes that cannot be evicted.
-    fn fixed(&self) -> u64 {
-        if self.has_victims { 0 } else { self.bytes }
-    }
-}
-
-/// The size to which the largest parts must shrink, or to which the largest may grow, for all to add up to `budget`.
-fn level(mut sizes: Vec<u64>, mut budget: u64) -> u64 {
-    sizes.sort_unstable();
-    for (size, parts_left) in sizes.iter().zip((2..=sizes.len() as u64).rev()) {
-        if *size > budget / parts_left {
-            return budget / parts_left;
-        }
-        budget -= size;
-    }
-    budget
-}
-
-#[cfg(test)]
-mod tests {
-    use super::level;
-
-    #[test]
-    fn the_largest_parts_shrink_first() {
-        assert_eq!(level(vec![], 100), 100);
-        assert_eq!(level(vec![10, 20], 100), 90);
-        assert_eq!(level(vec![200, 10], 100), 90);
-        assert_eq!(level(vec![200, 10, 50], 100), 45);
-        assert_eq!(level(vec![5, 5], 0), 0);
-    }
+/// Makes the replicas of one database rank their rows. Returns those that the limit can evict from.
+fn rank(mut replicas: Vec<LocalRef<'static>>, victims: Victims) -> Vec<LocalRef<'static>> {
+    // A node does not know the use of rows that it has loaded. Those of the largest database go first, which gives the
+    // others time to be read.
+    let evictable = |table: &LocalRef<'_>| {
+        table.copy().recent_memory().saturating_sub(table.copy().recent_unevictable_memory(victims))
+    };
+    let age = (replicas.iter().map(evictable).sum::<usize>() / BYTES_PER_AGE).min(MAX_AGE) as u32;
+    replicas.retain(|table| {
+        // Victims that stay would keep all others from being chosen.
+        let victims = (!table.cannot_remove()).then_some(victims);
+        table.store().set_victims(table.copy(), victims, age) && victims.is_some()
+    });
+    replicas
 }

@@ -1,0 +1,31 @@
+//! What a replica records of its peers when it drops tombstones that some of them lack.
+
+use super::{Peer, Peers};
+use crate::horizon::Received;
+use crate::hybrid_clock::HybridTimestamp;
+
+impl Peers {
+    /// Drops the queued writes up to a time. Schedules anti-entropy with the peers that lack them, because those may
+    /// have rows that were deleted.
+    pub(crate) fn abandon_writes_until(&self, until: HybridTimestamp) {
+        let mut state = self.state.lock();
+        // The queue is only roughly in the order of its timestamps.
+        let count = state.news.iter().take_while(|write| write.timestamp <= until).count();
+        state.drop_oldest(count);
+        state.peers.values_mut().filter(|peer| peer.confirmed < until).for_each(Peer::schedule_repair);
+    }
+
+    /// The writes that this node has, unless earlier ones may be missing.
+    pub(crate) fn received_if_complete(&self, own: u64) -> Option<Received> {
+        let state = self.state.lock();
+        let others = state.peers.iter().map(|(number, peer)| (*number, peer.heard));
+        let is_complete = !state.peers.values().any(Peer::is_incomplete);
+        is_complete
+            .then(|| Received { of_all: state.known, by_node: others.chain([(own, state.limit)]).collect() })
+    }
+
+    /// Whether this replica has yet to load its first rows from a peer that replies.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is_new() && self.state.lock().peers.values().any(|peer| peer.answers)
+    }
+}
