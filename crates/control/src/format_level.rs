@@ -74,6 +74,8 @@ impl FormatLevel {
     pub const POINT_READS: Self = Self(18);
     /// Adds a connection between nodes for each worker thread.
     pub const DATA_CONNECTIONS: Self = Self(18);
+    /// Adds streams of the rows that match a query, and limits on the size of a search's result.
+    pub const SEARCH_STREAMS: Self = Self(18);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use mnemon_etf::Reader;
+use mnemon_table::{CancelOnDrop, limit_searches};
 use mnemon_term::Term;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -18,6 +19,8 @@ use crate::tables::{is_long, mentions_long_request};
 
 /// Requests larger than this are decoded on a separate thread.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
+/// The bytes of records that a search may copy into memory, unless replies may be larger.
+const SEARCH_BYTES: usize = 128 << 20;
 
 /// A queued or running request.
 pub(crate) struct Job {
@@ -113,9 +116,12 @@ impl Job {
             (Some(own), Some(thread))
         };
         let (runtime, capacity) = (Handle::current(), outbox.clone());
-        let performed = tokio::task::spawn_blocking(move || {
-            (runtime.block_on(service.permits.run(self.perform(&service, &capacity))), thread)
+        let (search_bytes, cancel) =
+            (service.tables.max_answer_bytes.max(SEARCH_BYTES), CancelOnDrop::default());
+        let work = cancel.cover(async move {
+            service.permits.run(limit_searches(search_bytes, self.perform(&service, &capacity))).await
         });
+        let performed = tokio::task::spawn_blocking(move || (runtime.block_on(work), thread));
         match performed.await {
             Ok((Some(frame), _thread)) => outbox.send_reserved(frame).await,
             Ok((None, _)) => {}

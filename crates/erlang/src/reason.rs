@@ -52,7 +52,9 @@ impl Reason {
             TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => Self::ReadOnly,
             TableError::NoIndex { .. } => Self::NoIndex,
             TableError::Unsupported { .. } => Self::Unsupported,
-            TableError::TooLarge(_) | TableError::Store(StoreError::TooLarge { .. }) => Self::TooLarge,
+            TableError::TooLarge(_)
+            | TableError::SearchTooLarge(_)
+            | TableError::Store(StoreError::TooLarge { .. }) => Self::TooLarge,
             TableError::Conflict | TableError::Aborted(_) => Self::Conflict,
             TableError::SnapshotExpired(_) => Self::SnapshotExpired,
             TableError::DiscFull(_) => Self::DiscFull,

@@ -1,7 +1,8 @@
 //! Mnesia-style searches: record patterns and match specifications, with the semantics of `ets:select`.
 //!
 //! The table selects candidates with a [`Query`], so that it can use its key or an index. Invariant: the
-//! candidates include every matching record. The clauses then decide which of them match.
+//! candidates include every matching record. The clauses then decide which of them match: during the scan if the table is
+//! on this node, and otherwise when they arrive. Candidates lack the attributes that no clause uses.
 
 mod arithmetic;
 mod clause;
@@ -9,6 +10,7 @@ mod evaluation;
 mod expression;
 mod function;
 mod head;
+mod needed;
 mod pushdown;
 mod range;
 
@@ -17,7 +19,7 @@ use std::sync::Arc;
 use mnemon_table::query::{Comparison, Pattern, Query, Sort, SortKey};
 use mnemon_table::schema::Kind;
 use mnemon_table::{Object, Table, TableError, Transaction};
-use mnemon_term::{Term, TermRef};
+use mnemon_term::{RecordRef, Term, TermRef};
 
 use crate::answer::{self, ErrorReply};
 use crate::encoding;
@@ -33,7 +35,7 @@ const GROWTH: usize = 4;
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     query: Query,
-    /// Replaces a query that would return the whole table.
+    /// Replaces a query that would make other nodes return the whole table.
     pattern: Option<Pattern>,
     output: Output,
     limit: Option<usize>,
@@ -44,7 +46,15 @@ enum Output {
     /// Each key once.
     Keys,
     /// For each record, the result of the first clause that matches.
-    Clauses(Vec<Clause>),
+    Clauses(Arc<[Clause]>),
+}
+
+impl Output {
+    /// A record whose guards exceed the memory limit is accepted, so that encoding reports the error.
+    fn accepts(&self, table: &str, record: RecordRef<'_>) -> bool {
+        let Self::Clauses(clauses) = self else { return true };
+        clauses.iter().any(|clause| !matches!(clause.bind(table, record), Ok(None)))
+    }
 }
 
 /// How patterns and guards compare values.
@@ -86,7 +96,12 @@ impl Search {
 
     /// The keys of all records.
     pub(crate) fn keys() -> Self {
-        Self { query: Query::all(), pattern: None, output: Output::Keys, limit: None }
+        Self {
+            query: Query::all().needing(Some(Vec::new())),
+            pattern: None,
+            output: Output::Keys,
+            limit: None,
+        }
     }
 
     fn from_clauses(table: &str, mut clauses: Vec<Clause>, limit: Option<usize>) -> Self {
@@ -96,7 +111,12 @@ impl Search {
             [clause] if limit.is_none() && query == Query::all() => pushdown::pattern(&clause.head),
             _ => None,
         };
-        Self { query, pattern, output: Output::Clauses(clauses), limit }
+        Self {
+            query: query.needing(needed::places(&clauses)),
+            pattern,
+            output: Output::Clauses(clauses.into()),
+            limit,
+        }
     }
 
     /// Returns the matching records of the table.
@@ -115,55 +135,63 @@ impl Search {
 
     async fn find(&self, table: &Arc<Table>, access: Access<'_>) -> Result<Vec<Object>, TableError> {
         let wanted = self.limit.unwrap_or(MAX_RECORDS + 1);
+        // A transaction may read even this node's replica through a session.
+        let is_here = table.here().is_some() && !matches!(access, Access::Transaction(_));
+        let mut objects = match self.find_by(table, access, is_here, wanted).await {
+            // There may be too many candidates for one reply. An exact query receives them in pages.
+            Err(TableError::SearchTooLarge(_) | TableError::Elsewhere(_)) if !is_here => {
+                self.find_by(table, access, true, wanted).await?
+            }
+            found => found?,
+        };
+        objects.truncate(wanted);
+        if table.kind() == Kind::OrderedSet {
+            objects.sort_by(|a, b| mnemon_etf::compare(key(a), key(b)));
+        }
+        Ok(objects)
+    }
+
+    /// Fetches candidates until enough of them match. If `is_exact`, the table itself applies the clauses.
+    async fn find_by(
+        &self,
+        table: &Arc<Table>,
+        access: Access<'_>,
+        is_exact: bool,
+        wanted: usize,
+    ) -> Result<Vec<Object>, TableError> {
+        let (query, pattern) = if is_exact {
+            (self.exact_query(table), None)
+        } else {
+            (self.query.clone(), self.pattern.as_ref())
+        };
         let mut count = wanted;
         // Each round starts over, so that the result reflects one state of the table.
         loop {
-            let mut objects = self.candidates(table, access, count).await?;
-            let is_complete = self.pattern.is_some() || objects.len() < count;
+            let mut objects = match (access, pattern) {
+                (Access::Consistent, Some(pattern)) => table.match_object(pattern).await?,
+                (Access::Transaction(within), Some(pattern)) => within.match_object(table, pattern).await?,
+                _ => select(table, access, query.clone().limit(count)).await?,
+            };
+            let is_complete = pattern.is_some() || objects.len() < count;
             self.retain_matches(&table.name(), &mut objects);
             if is_complete || objects.len() >= wanted {
-                objects.truncate(wanted);
-                if table.kind() == Kind::OrderedSet {
-                    objects.sort_by(|a, b| mnemon_etf::compare(key(a), key(b)));
-                }
                 return Ok(objects);
             }
             count = count.saturating_mul(GROWTH);
         }
     }
 
-    async fn candidates(
-        &self,
-        table: &Arc<Table>,
-        access: Access<'_>,
-        count: usize,
-    ) -> Result<Vec<Object>, TableError> {
-        let mut query = self.query.clone().limit(count);
-        if table.kind() == Kind::OrderedSet && !table.schema().collation(0).is_plain() {
-            // The limit applies in the order of terms, as the guards do.
-            let key = SortKey { place: 0, comparison: Comparison::default(), is_descending: false };
-            query = query.sorted_by(&table.schema(), Sort { keys: vec![key], after: Vec::new() })?;
-        }
-        match (access, &self.pattern) {
-            (Access::Dirty, None) => table.local()?.dirty_select(&query),
-            (Access::Dirty, Some(pattern)) => table.local()?.dirty_match_object(pattern),
-            (Access::Consistent, None) => table.select(&query).await,
-            (Access::Consistent, Some(pattern)) => table.match_object(pattern).await,
-            (Access::Transaction(transaction), None) => transaction.select(table, &query).await,
-            (Access::Transaction(transaction), Some(pattern)) => {
-                transaction.match_object(table, pattern).await
-            }
-        }
+    /// A query that finds only the records that match.
+    fn exact_query(&self, table: &Table) -> Query {
+        let (name, output) = (table.name(), self.output.clone());
+        self.query.clone().refined_by(move |record| output.accepts(&name, record))
     }
 
     fn retain_matches(&self, table: &str, objects: &mut Vec<Object>) {
         match &self.output {
             // In a bag, objects with the same key are adjacent.
             Output::Keys => objects.dedup_by(|a, b| key(a).exact_eq(key(b))),
-            // A record whose guards exceed the memory limit is kept, so that encoding reports the error.
-            Output::Clauses(clauses) => objects.retain(|object| {
-                clauses.iter().any(|clause| !matches!(clause.bind(table, object.record()), Ok(None)))
-            }),
+            Output::Clauses(_) => objects.retain(|object| self.output.accepts(table, object.record())),
         }
     }
 
@@ -183,13 +211,26 @@ impl Search {
                 encoding::term(key(object), out);
                 return Ok(());
             };
-            for clause in clauses {
+            for clause in clauses.iter() {
                 if let Some(scope) = clause.bind(table, object.record())? {
                     return clause.write(table, object, &scope, out);
                 }
             }
             Err(bad_query(format!("table {table:?} changed during the search; retry the request")))
         })
+    }
+}
+
+async fn select(table: &Arc<Table>, access: Access<'_>, mut query: Query) -> Result<Vec<Object>, TableError> {
+    if table.kind() == Kind::OrderedSet && !table.schema().collation(0).is_plain() {
+        // The limit applies in the order of terms, as the guards do.
+        let key = SortKey { place: 0, comparison: Comparison::default(), is_descending: false };
+        query = query.sorted_by(&table.schema(), Sort { keys: vec![key], after: Vec::new() })?;
+    }
+    match access {
+        Access::Dirty => table.local()?.dirty_select(&query),
+        Access::Consistent => table.select(&query).await,
+        Access::Transaction(transaction) => transaction.select(table, &query).await,
     }
 }
 

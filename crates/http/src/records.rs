@@ -7,7 +7,7 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use mnemon_table::query::Query;
-use mnemon_table::{Catalog, Object, RecordScan, Table, TableError};
+use mnemon_table::{Catalog, Object, RecordScan, Table, TableError, limit_searches};
 use mnemon_term::TermRef;
 use serde::Deserialize;
 
@@ -81,7 +81,7 @@ async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records,
             let (query, runtime) =
                 (query.limit(count).reverse(is_descending), tokio::runtime::Handle::current());
             let search = mnemon_platform::spawn_blocking(move || {
-                mnemon_platform::block_on(&runtime, table.select(&query))
+                mnemon_platform::block_on(&runtime, limit_searches(BYTES_MAX, table.select(&query)))
             });
             search.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))??
         }
@@ -116,8 +116,8 @@ async fn first_in_order(
     (place, is_descending): (u16, bool),
     count: usize,
 ) -> Result<Vec<Object>, TableError> {
-    let (mut scan, mut first) = (RecordScan::new(table.clone()), Vec::new());
-    let (schema, matches) = (Arc::clone(&table.schema()), query.matcher());
+    let (mut scan, mut first) = (RecordScan::matching(table.clone(), query.clone()), Vec::new());
+    let schema = Arc::clone(&table.schema());
     let with_order = |object: Object| {
         let (record, mut order) = (object.record(), Vec::new());
         for place in [place, 0] {
@@ -126,7 +126,7 @@ async fn first_in_order(
         (order, object)
     };
     while let Some(page) = scan.next_page().await? {
-        first.extend(page.into_iter().filter(|object| matches(object.record())).map(with_order));
+        first.extend(page.into_iter().map(with_order));
         first.sort_by(|(one, _), (other, _)| if is_descending { other.cmp(one) } else { one.cmp(other) });
         first.truncate(count);
         check_size(first.iter().map(|(_, object)| object), &table.name())?;

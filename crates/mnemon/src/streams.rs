@@ -17,6 +17,8 @@ use crate::{Transaction, budget, spans};
 const PRESORTED_PAGE: usize = 512;
 /// The size of a page for which all matching records must be read.
 const SCANNED_PAGE: usize = 32_768;
+/// The bytes at which any page ends.
+const PAGE_BYTES: usize = 32 << 20;
 
 pub(crate) type Objects = BoxStream<'static, Result<Object, Error>>;
 
@@ -26,12 +28,11 @@ pub(crate) fn flatten(pages: impl Stream<Item = Result<Vec<Object>, Error>> + Se
 
 /// The matching records of a snapshot of each partition in turn.
 pub(crate) fn scan(table: Arc<Table>, query: Query) -> Objects {
-    let next = |(mut scan, table, query): (RecordScan, Arc<Table>, Query)| async {
+    let next = |mut scan: RecordScan| async {
         budget::consume().await;
-        let Some(page) = spans::slow("stream", None, scan.next_page()).await? else { return Ok(None) };
-        Ok(Some((table.retain_matches(&query, page)?, (scan, table, query))))
+        Ok(spans::slow("stream", None, scan.next_page()).await?.map(|page| (page, scan)))
     };
-    flatten(stream::try_unfold((RecordScan::new(table.clone()), table, query), next))
+    flatten(stream::try_unfold(RecordScan::matching(table, query), next))
 }
 
 /// A query with a sort order, which can be resumed after any record.
@@ -68,9 +69,11 @@ impl SortedQuery {
             budget::consume().await;
             let query = rest.to_query()?;
             let size = if query.is_presorted(&rest.schema) { PRESORTED_PAGE } else { SCANNED_PAGE };
-            let page =
-                Search::Select(Cow::Owned(query.limit(size))).run(&rest.table, within.as_ref()).await?;
-            let Some(last) = page.get(size - 1) else { return Ok(Some((page, None))) };
+            let page = Search::Select(Cow::Owned(query.limit(size).in_pages_of(PAGE_BYTES)))
+                .run(&rest.table, within.as_ref())
+                .await?;
+            let is_full = page.len() >= size || page.iter().map(Object::bytes).sum::<usize>() >= PAGE_BYTES;
+            let Some(last) = page.last().filter(|_| is_full) else { return Ok(Some((page, None))) };
             rest.sort.after = rest.position_of(last)?;
             Ok(Some((page, Some((rest, within)))))
         };

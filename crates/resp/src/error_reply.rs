@@ -60,6 +60,7 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => "READONLY",
         TableError::NoIndex { .. } => "NOINDEX",
         TableError::JoinTooLarge(_)
+        | TableError::SearchTooLarge(_)
         | TableError::TooLarge(_)
         | TableError::Store(StoreError::TooLarge { .. }) => "TOOLARGE",
         TableError::Conflict | TableError::Aborted(_) => "ABORTED",

@@ -18,7 +18,7 @@ use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
     absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops, guarantees,
-    locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
+    large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
     replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_switch, turnover,
     two_copies,
 };
@@ -93,6 +93,8 @@ pub enum Mode {
     LockedRows,
     /// A full cache while a node fails. The seed chooses the placement, policy and fault. Needs three nodes and no tables.
     Eviction,
+    /// Joins that read many pages from other nodes. Needs three nodes and no tables.
+    LargeSearches,
     /// The round trips and syncs of requests, if all messages have the same latency. Needs three nodes and no tables.
     RoundTrips,
     /// A stop of the node that decides transactions on a table of other nodes. Needs three nodes and no tables.
@@ -192,6 +194,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Costs => costs::check_messages(cluster).await,
         Mode::RoundTrips => round_trips::check(cluster).await,
         Mode::Eviction => eviction::check(cluster).await,
+        Mode::LargeSearches => large_searches::check(cluster).await,
         Mode::LockedRows => locked_rows::check(cluster).await,
         Mode::GracefulRestarts => {
             create_tables(cluster).await;

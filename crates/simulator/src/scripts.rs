@@ -7,6 +7,7 @@ pub(crate) mod eviction;
 pub(crate) mod forget_during_split;
 pub(crate) mod graceful_stops;
 pub(crate) mod guarantees;
+pub(crate) mod large_searches;
 mod latency;
 pub(crate) mod locked_rows;
 pub(crate) mod lost_replies;

@@ -172,6 +172,9 @@ pub enum TableError {
          attributes, or narrow it with conditions or a limit"
     )]
     JoinTooLarge(usize),
+    /// The result of a search exceeds this many bytes.
+    #[error("the matching records exceed {0} bytes; ask for fewer with a limit or a narrower condition")]
+    SearchTooLarge(usize),
     /// The transaction used a local or eventual table together with a table that is stored differently.
     #[error(
         "table {0:?} cannot share a transaction with the other tables, because one of them is local or eventual; \

@@ -11,6 +11,7 @@ mod buckets;
 mod cursor;
 mod definition;
 mod groups;
+mod lookups;
 mod memory;
 mod page;
 mod plan;

@@ -30,6 +30,7 @@ mod schema_history;
 #[cfg(test)]
 mod scripted_group;
 mod search;
+mod search_limit;
 mod selection;
 mod table;
 mod table_version;
@@ -68,6 +69,7 @@ pub use router::remote_events::SubscriptionStart;
 pub use router::{ClusterView, Placing, Redundancy};
 pub use schema::{Column, Reshape};
 pub use search::Search;
+pub use search_limit::{limit_searches, limit_searches_in};
 pub use table::Table;
 pub use table_version::{TableInfo, TableVersion};
 pub use transaction::{Contender, Transaction, TransactionOptions, cross_group};

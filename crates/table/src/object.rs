@@ -1,9 +1,12 @@
 //! The result of a table read: a record that references the row it was found in.
 
 use mnemon_store::{Collection, Row, Value};
-use mnemon_term::{Record, RecordRef};
+use mnemon_term::{Record, RecordRef, TermRef};
 
 use crate::error::TableError;
+
+/// The size from which a record loses the attributes that a query does not need.
+const TRIMMED_BYTES: usize = 256;
 
 /// A record read from a table. Holds the row it came from, so reading it copies nothing.
 #[derive(Clone, Debug)]
@@ -38,6 +41,22 @@ impl Object {
             Form::Row(row) => RecordRef::trusted(row.body()),
             Form::Own { record, .. } => record.as_ref(),
         }
+    }
+
+    /// The size of the encoded record.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.record().as_bytes().len()
+    }
+
+    /// Replaces some attributes with `nil`, unless the record is too small for a copy to pay off.
+    pub(crate) fn without(self, unused: &[u16]) -> Self {
+        if unused.is_empty() || self.bytes() < TRIMMED_BYTES {
+            return self;
+        }
+        let values = self.record().iter().zip(0..=u16::MAX);
+        let values = values.map(|(value, place)| if unused.contains(&place) { TermRef::NIL } else { value });
+        Record::new(values).map_or_else(|_| self.clone(), |record| Self::own(record, self.version()))
     }
 
     /// Starts loading the record into the CPU cache.

@@ -15,6 +15,7 @@ use crate::local::reading::{self, KeyRange, Step};
 use crate::local::view::SnapshotView;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
+use crate::record_scan::RecordScan;
 use crate::router::remote::{Read, Request};
 use crate::selection;
 use crate::table_version::{TableInfo, TableVersion};
@@ -192,17 +193,17 @@ impl TableVersion {
     pub async fn fold_objects<A>(
         &self,
         start: A,
-        step: impl FnMut(A, &Object) -> A,
+        mut step: impl FnMut(A, &Object) -> A,
     ) -> Result<A, TableError> {
-        if let Some(of) = self.partitions() {
-            return match self.kind() {
-                Kind::OrderedSet => self.fold_in_order(of, start, step).await,
-                _ => self.fold_partitions(of, start, step).await,
-            };
+        if let Some(of) = self.partitions().filter(|_| self.kind() == Kind::OrderedSet) {
+            return self.fold_in_order(of, start, step).await;
         }
         let Some(rows) = self.caught_up_rows().await? else {
-            let all = self.select(&Query::all()).await?;
-            return Ok(all.iter().fold(start, step));
+            let (mut scan, mut sum) = (RecordScan::new(self.owner()), start);
+            while let Some(page) = scan.next_page().await? {
+                sum = page.iter().fold(sum, &mut step);
+            }
+            return Ok(sum);
         };
         let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::fold(&mut SnapshotView::new(rows.store(), &snapshot), rows, start, step)

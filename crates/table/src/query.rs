@@ -16,6 +16,7 @@ mod language;
 mod names;
 mod pattern;
 mod plan;
+mod refinement;
 mod sort;
 mod span;
 mod synonyms;
@@ -45,6 +46,7 @@ use crate::TableError;
 use crate::schema::Schema;
 use comparison::Comparisons;
 use names::Names;
+use refinement::Refinement;
 
 /// A query on one table.
 ///
@@ -80,6 +82,14 @@ pub struct Query {
     /// Overrides `reverse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sort: Option<Box<Sort>>,
+    /// The positions of the attributes that the caller needs, or `None` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    needed: Option<Vec<u16>>,
+    /// The size at which a sorted result ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    page_bytes: Option<usize>,
+    #[serde(skip)]
+    refinement: Option<Refinement>,
 }
 
 impl Query {
@@ -96,8 +106,9 @@ impl Query {
     /// All records of a table.
     #[must_use]
     pub fn all() -> Self {
-        let (names, comparisons) = Default::default();
-        Self { condition: Condition::all(), limit: None, reverse: false, names, comparisons, sort: None }
+        let (names, comparisons, sort, needed, page_bytes, refinement) = Default::default();
+        let (condition, limit, reverse) = (Condition::all(), None, false);
+        Self { condition, limit, reverse, names, comparisons, sort, needed, page_bytes, refinement }
     }
 
     /// Parses a condition in the match language described in `docs/match.md`. O(bytes × nesting).
@@ -234,11 +245,16 @@ impl Query {
                 }
             });
         }
-        move |record| match &prepared {
-            None => self.condition.matches(record),
-            Some(prepared) => prepared.holds(&|place, test| {
-                record.get(place.into()).is_some_and(|value| self.comparisons.of(place).passes(test, value))
-            }),
+        move |record| {
+            let holds = match &prepared {
+                None => self.condition.matches(record),
+                Some(prepared) => prepared.holds(&|place, test| {
+                    record
+                        .get(place.into())
+                        .is_some_and(|value| self.comparisons.of(place).passes(test, value))
+                }),
+            };
+            holds && self.refinement.as_ref().is_none_or(|refinement| refinement.accepts(record))
         }
     }
 

@@ -1,58 +1,199 @@
-//! Reads all records of a table page by page, on any placement.
+//! Reads the records that match a query page by page, on any placement. Joins, streams, folds and the searches of front
+//! ends all use it for results that need not fit in memory.
+//!
+//! The replica applies the condition and uses its indexes. A scan holds one page of each partition that it has open.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use mnemon_control::FormatLevel;
+use mnemon_store::{Kind, Row, Snapshot};
 
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::object::{Object, objects};
+use crate::local::LocalRef;
+use crate::local::matching_rows::MatchingRows;
+use crate::object::{Object, first_object, objects};
+use crate::query::{Access, Query};
 use crate::router::Destination;
-use crate::router::row_stream::RowStream;
+use crate::router::remote::{Read, Request};
+use crate::router::row_stream::{RowStream, SNAPSHOT_TTL_MS};
 use crate::table::Table;
+use crate::transaction::Transaction;
+use crate::{cancellation, selection};
+
+/// The number of partitions that are opened together.
+const OPEN_PARTITIONS: usize = 16;
+/// How often a scan tries to begin while the table's layout changes.
+const OPEN_ATTEMPTS: usize = 3;
 
 /// A scan that reads a snapshot of each partition in turn.
 pub struct RecordScan {
     table: Arc<Table>,
-    /// The table's shape when the scan began.
+    query: Query,
+    /// The table's shape when the scan was opened.
     shape: u32,
-    unread: Vec<Destination>,
-    /// The open partition, and the offset of its row versions.
-    current: Option<(RowStream, u64)>,
+    source: Option<Source>,
+}
+
+enum Source {
+    Replica(LocalRef<'static>, Snapshot, MatchingRows),
+    /// The snapshot of a read-only transaction.
+    Transaction(Transaction, MatchingRows),
+    Streams(Streams),
+}
+
+/// The rows of other nodes, or of partitions.
+struct Streams {
+    /// The query that other nodes can run.
+    portable: Query,
+    unopened: VecDeque<Destination>,
+    /// Each open stream, and the offset of its row versions.
+    open: VecDeque<(RowStream, u64)>,
 }
 
 impl RecordScan {
-    /// Creates a scan. It opens its first snapshot when it is first read.
+    /// A scan of all records. It opens its first snapshot when it is first read.
     #[must_use]
     pub fn new(table: Arc<Table>) -> Self {
-        Self { shape: table.shape(), unread: table.destinations(), table, current: None }
+        Self::matching(table, Query::all())
     }
 
-    /// The next records, or `None` at the end. Do not call this again after an error.
+    /// A scan of the records that satisfy the condition of a query. Its limit and order are ignored.
+    #[must_use]
+    pub fn matching(table: Arc<Table>, query: Query) -> Self {
+        Self { shape: table.shape(), table, query, source: None }
+    }
+
+    /// Like [`matching`](Self::matching), on the state that a transaction sees. Returns `None` unless that is a
+    /// snapshot on this node.
+    pub(crate) async fn within(
+        transaction: &Transaction,
+        table: &Arc<Table>,
+        query: &Query,
+    ) -> Result<Option<Self>, TableError> {
+        if !transaction.has_snapshot_of(table).await? {
+            return Ok(None);
+        }
+        let rows = transaction.read_snapshot(table, |rows, _| MatchingRows::new(rows, query.clone()))?;
+        let source = Some(Source::Transaction(transaction.clone(), rows));
+        Ok(Some(Self { source, ..Self::matching(table.clone(), query.clone()) }))
+    }
+
+    /// Whether older nodes would send all rows for a query that can use the key or an index.
+    pub(crate) fn would_ignore_indexes(table: &Table, query: &Query) -> Result<bool, TableError> {
+        let is_old = table.is_remote() && !table.router.has_level(FormatLevel::SEARCH_STREAMS);
+        Ok(is_old && table.explain_query(query)?.access != Access::Scan)
+    }
+
+    /// Opens the first snapshots, unless that has happened.
+    pub(crate) async fn open(&mut self) -> Result<(), TableError> {
+        for attempt in 1..=OPEN_ATTEMPTS {
+            if self.source.is_some() {
+                break;
+            }
+            match self.open_source().await {
+                Err(TableError::Transforming(_)) if attempt < OPEN_ATTEMPTS => {}
+                opened => (self.source, self.shape) = (Some(opened?), self.table.shape()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_source(&self) -> Result<Source, TableError> {
+        let Some(rows) = self.table.caught_up_rows().await? else {
+            return Streams::open(&self.table, &self.query).await.map(Source::Streams);
+        };
+        let snapshot = rows.settled_snapshot(SNAPSHOT_TTL_MS).await?;
+        Ok(Source::Replica(rows.kept(), snapshot, MatchingRows::new(rows, self.query.clone())?))
+    }
+
+    /// The next records, which may be none, or `None` at the end. Do not call this again after an error.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`; `SnapshotExpired` or `Transforming` if the table moves or changes its attributes.
     pub fn next_page(&mut self) -> Boxed<'_, Option<Vec<Object>>> {
         Box::pin(async {
-            loop {
-                if let Some((stream, offset)) = &mut self.current
-                    && let Some(rows) = stream.next_rows().await?
-                {
-                    if self.table.shape() != self.shape {
-                        return Err(TableError::Transforming(self.table.name()));
-                    }
-                    let restamp =
-                        |object: Object| Ok(Object::own(object.to_record()?, object.version() + *offset));
-                    return rows.iter().flat_map(objects).map(restamp).collect::<Result<_, _>>().map(Some);
+            tokio::task::coop::consume_budget().await;
+            cancellation::check()?;
+            self.open().await?;
+            let table = &self.table;
+            let (page, is_exact) = match &mut self.source {
+                Some(Source::Replica(local, snapshot, rows)) => {
+                    (rows.next_page(local, snapshot)?.map(records), true)
                 }
-                let Some(to) = self.unread.pop() else { return Ok(None) };
-                let offset = self.table.version_offset(to.epoch());
-                self.current = Some((RowStream::of_snapshot(&self.table, to).await?, offset));
+                Some(Source::Transaction(transaction, rows)) => (
+                    transaction.read_snapshot(table, |local, at| rows.next_page(local, at))?.map(records),
+                    true,
+                ),
+                Some(Source::Streams(streams)) => (streams.next_page(table).await?, false),
+                None => (None, true),
+            };
+            match page {
+                Some(_) if table.shape() != self.shape => Err(TableError::Transforming(table.name())),
+                // A row of a bag is returned if any of its records matches.
+                Some(page) if !is_exact || table.kind() == Kind::Bag => {
+                    table.retain_matches(&self.query, page).map(Some)
+                }
+                page => Ok(page),
             }
         })
     }
 }
 
+fn records(rows: Vec<Row>) -> Vec<Object> {
+    match rows.first().and_then(Row::as_collection) {
+        Some(_) => rows.iter().flat_map(objects).collect(),
+        None => rows.into_iter().filter_map(first_object).collect(),
+    }
+}
+
+impl Streams {
+    async fn open(table: &Table, query: &Query) -> Result<Self, TableError> {
+        let portable = selection::portable(table, query)?;
+        let unopened = match table.partitions() {
+            Some(of) => {
+                let search = Arc::new(Request::Read(Read::Select(portable.clone())));
+                table.split(of, &search)?.0.into_iter().map(|(to, _)| to).collect()
+            }
+            None => table.destinations().into(),
+        };
+        let mut streams = Self { portable, unopened, open: VecDeque::new() };
+        streams.open_more(table).await?;
+        Ok(streams)
+    }
+
+    async fn open_more(&mut self, table: &Table) -> Result<(), TableError> {
+        let mut opening = Vec::new();
+        for to in self.unopened.drain(..self.unopened.len().min(OPEN_PARTITIONS)) {
+            let (offset, query) = (table.version_offset(to.epoch()), self.portable.clone());
+            opening.push(async move {
+                RowStream::of_search(table, to, query).await.map(|stream| (stream, offset))
+            });
+        }
+        self.open = try_join_all(opening).await?.into();
+        Ok(())
+    }
+
+    async fn next_page(&mut self, table: &Table) -> Result<Option<Vec<Object>>, TableError> {
+        loop {
+            if self.open.is_empty() {
+                self.open_more(table).await?;
+            }
+            let Some((stream, offset)) = self.open.front_mut() else { return Ok(None) };
+            if let Some(rows) = stream.next_rows().await? {
+                let restamp =
+                    |object: Object| Ok(Object::own(object.to_record()?, object.version() + *offset));
+                return records(rows).into_iter().map(restamp).collect::<Result<_, _>>().map(Some);
+            }
+            self.open.pop_front();
+        }
+    }
+}
+
 impl std::fmt::Debug for RecordScan {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RecordScan").field("unread", &self.unread).finish_non_exhaustive()
+        f.debug_struct("RecordScan").field("query", &self.query).finish_non_exhaustive()
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct Clause {
     pub(super) head: Head,
     pub(super) guards: Vec<Expression>,
     variables: Variables,
-    result: Expression,
+    pub(super) result: Expression,
     equality: Equality,
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mnemon_store::{Before, Overlay};
 use mnemon_table::query::Plan as Access;
-use mnemon_table::{Object, Search, State, Table, TableError};
+use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, limit_searches_in};
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
@@ -99,7 +99,7 @@ impl Request {
     pub(crate) async fn answer(self) -> Answer {
         match &self.what {
             QueryKind::Search(search) => {
-                let found = search.run(&self.table).await;
+                let found = limit_searches(self.max_bytes, search.run(&self.table)).await;
                 self.records(found)
             }
             QueryKind::Keys(walk) => walk.answer(&self.table),
@@ -123,7 +123,9 @@ impl Request {
             return error_reply::from_table_error(&TableError::Aborted(cause));
         };
         match &self.what {
-            QueryKind::Search(search) => self.records(search.run_in_commit(&self.table, before, ahead)),
+            QueryKind::Search(search) => self.records(limit_searches_in(self.max_bytes, || {
+                search.run_in_commit(&self.table, before, ahead)
+            })),
             QueryKind::Keys(walk) => walk.answer_in(&self.table, State::InCommit(before, ahead)),
         }
     }

@@ -207,3 +207,8 @@ fn a_full_cache_evicts_only_its_pages_and_revives_no_key_after_a_fault() {
         assert_passes(&Scenario { seed, nodes: 3, ..Scenario::for_conformance() }, Mode::Eviction);
     }
 }
+
+#[test]
+fn joins_read_many_pages_from_other_nodes() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::LargeSearches);
+}

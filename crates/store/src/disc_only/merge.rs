@@ -15,6 +15,8 @@ use crate::rows::{PAGE_ROWS, Position, ScanStep, Span};
 
 /// Maximum number of entries, including tombstones, that one page reads from a source.
 const PAGE_ENTRIES: usize = 8 * PAGE_ROWS;
+/// The bytes from the tree at which a page ends, however few rows it has.
+const PAGE_BYTES: usize = 1 << 20;
 /// Minimum number of rows to read for a page, because unflushed deletions may hide all the rows read from the tree.
 const MIN_PAGE_ROWS: usize = 32;
 
@@ -23,12 +25,14 @@ struct Part<V> {
     found: Vec<(Position, Option<V>)>,
     rows: usize,
     most: usize,
+    /// The bytes that were read from the disk.
+    bytes: usize,
 }
 
 impl<V> Part<V> {
     /// Creates a part for at most `most` rows.
     fn new(most: usize) -> Self {
-        Self { found: Vec::new(), rows: 0, most }
+        Self { found: Vec::new(), rows: 0, most, bytes: 0 }
     }
 
     /// Adds an entry and returns whether there is room for more.
@@ -39,7 +43,7 @@ impl<V> Part<V> {
     }
 
     fn is_full(&self) -> bool {
-        self.rows >= self.most || self.found.len() >= PAGE_ENTRIES
+        self.rows >= self.most || self.found.len() >= PAGE_ENTRIES || self.bytes >= PAGE_BYTES
     }
 
     /// The last position covered, or `None` if the part covers the whole span.
@@ -257,7 +261,10 @@ fn part_on_disc<V>(
         };
         let mut failed = None;
         tree.walk_all(span, &mut |key, bytes| match bytes.map(&value).transpose() {
-            Ok(value) => part.push(key.get(skip..).unwrap_or_default(), value),
+            Ok(value) => {
+                part.bytes += bytes.map_or(0, <[u8]>::len);
+                part.push(key.get(skip..).unwrap_or_default(), value)
+            }
             Err(cause) => {
                 failed = Some(cause);
                 false

@@ -3,7 +3,7 @@
 use super::Join;
 use super::batch::{BATCH_ROWS, Batch};
 use super::groups::Groups;
-use super::memory::Memory;
+use super::memory::{Memory, record_bytes};
 use super::page::{OwnedRow, Page, Rows};
 use super::plan::Plan;
 use super::reader::{Context, Reader};
@@ -90,7 +90,7 @@ impl Cursor {
             cancellation::check()?;
             let busy = self.stages.iter().rposition(Stage::has_input);
             let batch = if let Some(at) = busy {
-                self.stages[at].probe(&self.plan.sources[at + 1])
+                self.stages[at].next_batch(&self.plan.sources[at + 1], &mut self.context).await?
             } else {
                 let Some(batch) = self.read_outer().await? else { return Ok(None) };
                 batch
@@ -108,11 +108,13 @@ impl Cursor {
         let source = &self.plan.sources[0];
         let reader = match self.outer.take() {
             Some(reader) => reader,
-            None => Reader::open(source, &mut self.context).await?,
+            None => source.open(&mut self.context).await?,
         };
         let (reader, mut records) = (self.outer.insert(reader), Vec::new());
-        while records.len() < BATCH_ROWS / 2 {
+        let (mut bytes, max_bytes) = (0, self.context.memory.piece_bytes());
+        while records.len() < BATCH_ROWS / 2 && bytes <= max_bytes {
             let Some(page) = reader.next_page(source, &mut self.context.memory).await? else { break };
+            bytes += record_bytes(&page);
             records.extend(page);
         }
         Ok((!records.is_empty()).then(|| Batch::new(records)))

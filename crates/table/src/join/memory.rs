@@ -8,6 +8,9 @@ use crate::object::Object;
 /// The estimated bytes per buffered record or row, beyond its data.
 pub(super) const OVERHEAD_BYTES: usize = 96;
 
+/// The most bytes of one table's records that are joined at a time, unless they form a hash table.
+const PIECE_BYTES: usize = 8 << 20;
+
 pub(super) struct Memory {
     limit: usize,
     used: usize,
@@ -22,10 +25,19 @@ impl Memory {
         self.limit - self.used
     }
 
+    /// The size at which a piece of a table ends. It leaves room for the pieces of the other tables.
+    pub(super) fn piece_bytes(&self) -> usize {
+        PIECE_BYTES.min(self.available() / 4)
+    }
+
+    pub(super) fn exceeded(&self) -> TableError {
+        TableError::JoinTooLarge(self.limit)
+    }
+
     /// Reserves nothing on error.
     pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), TableError> {
         if bytes > self.available() {
-            return Err(TableError::JoinTooLarge(self.limit));
+            return Err(self.exceeded());
         }
         self.used += bytes;
         Ok(())
@@ -37,7 +49,7 @@ impl Memory {
 }
 
 pub(super) fn record_bytes(records: &[Object]) -> usize {
-    records.iter().map(|object| OVERHEAD_BYTES + object.record().as_bytes().len()).sum()
+    records.iter().map(|object| OVERHEAD_BYTES + object.bytes()).sum()
 }
 
 /// The size of a value as a [`Term`].

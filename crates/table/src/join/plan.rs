@@ -86,8 +86,6 @@ pub(super) struct Source {
     pub(super) schema: Arc<Schema>,
     pub(super) shape: u32,
     pub(super) filter: Query,
-    /// Whether the filter can use neither the key nor an index.
-    pub(super) needs_scan: bool,
     /// The equalities. Lookups use the first.
     pub(super) on: Vec<(Place, Place)>,
     pub(super) step: Step,
@@ -174,14 +172,13 @@ impl Source {
         }
         let filter = Query::intersection(&input.filters, &schema)?;
         let access = table.explain_query(&filter)?.access;
-        let needs_scan = access == Access::Scan;
         let (method, access) = match choose_lookup(&table, &mut on)? {
             // A filter that lists its keys needs only one read.
             Some(lookup) if !matches!(access, Access::Keys | Access::Nothing) => (Method::Lookup, lookup),
             _ if earlier.is_empty() => (Method::Outer, access),
             _ => (Method::Hash, access),
         };
-        Ok(Self { table, schema, shape, filter, needs_scan, on, step: Step { table: name, method, access } })
+        Ok(Self { table, schema, shape, filter, on, step: Step { table: name, method, access } })
     }
 }
 

@@ -2,30 +2,16 @@
 //!
 //! Invariant: every returned record passes the table's filter, and has its attributes where the plan expects them.
 
-use futures_util::future::try_join_all;
-use mnemon_store::{Kind, Scan, Snapshot};
-use mnemon_term::Term;
-
 use super::batch::BATCH_ROWS;
 use super::memory::{Memory, OVERHEAD_BYTES, record_bytes};
-use super::plan::{Place, Source};
-use crate::boxed::Boxed;
-use crate::cancellation;
+use super::plan::Source;
 use crate::error::TableError;
-use crate::local::LocalRef;
-use crate::object::{Object, first_object, objects};
-use crate::query::{Comparison, MAX_SPANS, Query, Test};
+use crate::object::Object;
+use crate::query::Query;
 use crate::record_scan::RecordScan;
-use crate::router::row_stream::SNAPSHOT_TTL_MS;
 use crate::schema::Schema;
+use crate::search_limit::limit_searches;
 use crate::transaction::Transaction;
-
-/// A query compares each record with its list of keys, so long lists pay off only if they save round trips.
-const REMOTE_KEYS_PER_QUERY: usize = 128;
-const LOCAL_KEYS_PER_QUERY: usize = 32;
-/// A string has two spans. With more values, a query would also read the index entries between them.
-const INDEX_VALUES_PER_QUERY: usize = MAX_SPANS / 2;
-const CONCURRENT_QUERIES: usize = 16;
 
 /// The state that all reads of a join share.
 pub(super) struct Context {
@@ -33,30 +19,45 @@ pub(super) struct Context {
     pub(super) memory: Memory,
 }
 
-/// A pass over the records that satisfy a table's filter.
+/// A pass over the records that satisfy a query and the table's filter.
 pub(super) enum Reader {
-    /// The result of one query. Its remaining records count towards the memory limit.
+    Scan(Box<RecordScan>),
+    /// The result of a query, where a scan is not possible. Its remaining records count towards the memory limit.
     Selected(std::vec::IntoIter<Object>),
-    Local(LocalRef<'static>, Box<(Snapshot, Scan)>),
-    Remote(Box<RecordScan>),
 }
 
 impl Reader {
-    pub(super) async fn open(source: &Source, context: &mut Context) -> Result<Self, TableError> {
-        if context.transaction.is_some() || !source.needs_scan {
-            let found = source.select(source.filter.clone(), context).await?;
-            match context.memory.reserve(record_bytes(&found)) {
-                Ok(()) => return Ok(Self::Selected(found.into_iter())),
-                Err(error) if context.transaction.is_some() => return Err(error),
-                // A scan holds only one page.
-                Err(_) => {}
-            }
-        }
-        let Some(rows) = source.table.caught_up_rows().await? else {
-            return Ok(Self::Remote(Box::new(RecordScan::new(source.table.clone()))));
+    /// Opens a reader. The caller must then [`reserve`](Self::reserve) its memory.
+    pub(super) async fn open(source: &Source, query: Query, context: &Context) -> Result<Self, TableError> {
+        let table = &source.table;
+        let scan = match &context.transaction {
+            Some(transaction) => RecordScan::within(transaction, table, &query).await?,
+            None => (!RecordScan::would_ignore_indexes(table, &query)?)
+                .then(|| RecordScan::matching(table.clone(), query.clone())),
         };
-        let snapshot = rows.settled_snapshot(SNAPSHOT_TTL_MS).await?;
-        Ok(Self::Local(rows.kept(), Box::new((snapshot, Scan::all()))))
+        if let Some(mut scan) = scan {
+            return scan.open().await.map(|()| Self::Scan(Box::new(scan)));
+        }
+        // The result is truncated only if it cannot be reserved.
+        let available = context.memory.available();
+        let query = query.limit(available / OVERHEAD_BYTES + 1);
+        let select = async {
+            match &context.transaction {
+                Some(transaction) => transaction.select(table, &query).await,
+                None => table.select(&query).await,
+            }
+        };
+        match limit_searches(available, select).await {
+            Err(TableError::SearchTooLarge(_)) => Err(context.memory.exceeded()),
+            found => Ok(Self::Selected(found?.into_iter())),
+        }
+    }
+
+    pub(super) fn reserve(self, memory: &mut Memory) -> Result<Self, TableError> {
+        if let Self::Selected(found) = &self {
+            memory.reserve(record_bytes(found.as_slice()))?;
+        }
+        Ok(self)
     }
 
     /// Returns the next records, which may be none, or `None` at the end.
@@ -65,27 +66,13 @@ impl Reader {
         source: &Source,
         memory: &mut Memory,
     ) -> Result<Option<Vec<Object>>, TableError> {
-        tokio::task::coop::consume_budget().await;
-        cancellation::check()?;
         let page = match self {
+            Self::Scan(scan) => scan.next_page().await?,
             Self::Selected(rest) => {
                 let page: Vec<Object> = rest.by_ref().take(BATCH_ROWS).collect();
                 memory.release(record_bytes(&page));
                 (!page.is_empty()).then_some(page)
             }
-            Self::Local(version, state) => {
-                let (snapshot, scan) = &mut **state;
-                let page = scan.next_page(version.store(), version.copy(), Some(&*snapshot));
-                let Some(page) = page.map_err(|cause| version.explain(cause))? else { return Ok(None) };
-                let mut records = Vec::with_capacity(page.rows.len());
-                if version.kind() == Kind::Bag {
-                    records.extend(page.rows.iter().flat_map(objects));
-                } else {
-                    records.extend(page.rows.into_iter().filter_map(first_object));
-                }
-                Some(records)
-            }
-            Self::Remote(scan) => scan.next_page().await?,
         };
         source.check_layout(&source.table.schema())?;
         page.map(|page| source.admit(page)).transpose()
@@ -93,63 +80,19 @@ impl Reader {
 }
 
 impl Source {
+    /// Opens a reader of all records that pass the filter.
+    pub(super) async fn open(&self, context: &mut Context) -> Result<Reader, TableError> {
+        Reader::open(self, self.filter.clone(), context).await?.reserve(&mut context.memory)
+    }
+
     /// Reads all records, and reserves their memory.
     pub(super) async fn read_all(&self, context: &mut Context) -> Result<Vec<Object>, TableError> {
-        let (mut reader, mut all) = (Reader::open(self, context).await?, Vec::new());
+        let (mut reader, mut all) = (self.open(context).await?, Vec::new());
         while let Some(page) = reader.next_page(self, &mut context.memory).await? {
             context.memory.reserve(record_bytes(&page))?;
             all.extend(page);
         }
         Ok(all)
-    }
-
-    /// Reads the records whose attribute has one of these distinct values, and reserves their memory.
-    pub(super) async fn look_up(
-        &self,
-        Place { attribute, typing, .. }: &Place,
-        values: &[Term],
-        context: &mut Context,
-    ) -> Result<Vec<Object>, TableError> {
-        let may_wait = self.table.is_remote() || self.table.needs_barrier();
-        let per_query = match attribute {
-            0 if may_wait => REMOTE_KEYS_PER_QUERY,
-            0 => LOCAL_KEYS_PER_QUERY,
-            _ => INDEX_VALUES_PER_QUERY,
-        };
-        // A transaction runs one step at a time.
-        let concurrency = if may_wait && context.transaction.is_none() { CONCURRENT_QUERIES } else { 1 };
-        let mut all = Vec::new();
-        for round in values.chunks(per_query * concurrency) {
-            let mut queries = Vec::new();
-            for values in round.chunks(per_query) {
-                // With the filter, the query might use the filter's index instead of this one.
-                let comparison =
-                    values.iter().map(Term::view).fold(typing.comparison.clone(), Comparison::for_operand);
-                let query = Query::on(*attribute, Test::In(values.to_vec()), &comparison)?;
-                queries.push(self.select(query, context));
-            }
-            for found in try_join_all(queries).await? {
-                let bytes = record_bytes(&found);
-                context.memory.reserve(bytes)?;
-                let found = self.admit(found)?;
-                context.memory.release(bytes - record_bytes(&found));
-                all.extend(found);
-            }
-        }
-        self.check_layout(&self.table.schema())?;
-        Ok(all)
-    }
-
-    /// Runs a query. The result is truncated only if it exceeds the available memory, so the caller must reserve it.
-    fn select(&self, query: Query, context: &Context) -> Boxed<'_, Vec<Object>> {
-        let query = query.limit(context.memory.available() / OVERHEAD_BYTES + 1);
-        let transaction = context.transaction.clone();
-        Box::pin(async move {
-            match &transaction {
-                Some(transaction) => transaction.select(&self.table, &query).await,
-                None => self.table.select(&query).await,
-            }
-        })
     }
 
     /// Establishes the invariant of this module.

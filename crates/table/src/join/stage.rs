@@ -1,7 +1,7 @@
 //! Joins batches of rows with one further table.
 //!
-//! Both methods probe a hash table. A hash join fills it once, and a lookup join refills it for each batch. Probing
-//! pauses after each output batch, so a row may have any number of matches.
+//! Both methods probe a hash table. A hash join fills it once. A lookup join refills it with each piece of the records
+//! that a batch may match. Probing pauses after each output batch, so a row may have any number of matches.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use mnemon_term::{Term, TermRef};
 
 use super::batch::{BATCH_ROWS, Batch, attribute};
 use super::buckets::Buckets;
+use super::lookups::Lookups;
 use super::memory::{Memory, record_bytes};
 use super::plan::{Method, Place, Source};
 use super::reader::Context;
@@ -26,7 +27,10 @@ pub(super) struct Stage {
     buckets: Buckets,
     /// Whether `records` holds every record that passes the filter.
     is_complete: bool,
+    /// The number of values that were looked up.
     lookups: u64,
+    /// The records that the input may match and that have not been in `records` yet.
+    unread: Lookups,
     /// The cost of reading the whole table, once it is known. `u64::MAX` if the table does not fit.
     scan_cost: Option<u64>,
     input: Batch,
@@ -38,20 +42,60 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn has_input(&self) -> bool {
-        self.row < self.input.rows()
+        self.row < self.input.rows() || !self.unread.is_finished()
     }
 
-    /// Accepts the next batch, and reads the records that it may match.
+    /// Accepts the next batch.
     pub(super) async fn feed(
         &mut self,
         input: Batch,
         source: &Source,
         context: &mut Context,
     ) -> Result<(), TableError> {
-        (self.input, self.row) = (input, 0);
+        self.input = input;
         if !self.is_complete {
-            self.load(source, context).await?;
+            self.release_records(context);
+            let Some(all) = self.read_all_if_cheaper(source, context).await? else {
+                let (own, other) = &source.on[0];
+                let values = distinct_values(&self.input, own, other)?;
+                self.lookups += values.len() as u64;
+                (self.unread, self.row) = (Lookups::new(values), self.input.rows());
+                return Ok(());
+            };
+            self.is_complete = true;
+            self.set_records(all, source);
         }
+        self.begin_probing(source);
+        Ok(())
+    }
+
+    /// Returns the next joined rows, which may be none.
+    pub(super) async fn next_batch(
+        &mut self,
+        source: &Source,
+        context: &mut Context,
+    ) -> Result<Batch, TableError> {
+        if self.row == self.input.rows() {
+            self.release_records(context);
+            let piece = self.unread.next_piece(source, context).await?;
+            self.set_records(piece, source);
+            self.begin_probing(source);
+        }
+        Ok(self.probe(source))
+    }
+
+    fn release_records(&mut self, context: &mut Context) {
+        context.memory.release(record_bytes(&std::mem::take(&mut self.records)));
+    }
+
+    fn set_records(&mut self, mut records: Vec<Object>, source: &Source) {
+        // Buckets return the newest entry first.
+        records.reverse();
+        self.buckets = index(&records, source);
+        self.records = records.into();
+    }
+
+    fn begin_probing(&mut self, source: &Source) {
         let hash_of = |row| {
             self.buckets.hash_with(|hasher| {
                 for (own, other) in &source.on {
@@ -64,28 +108,7 @@ impl Stage {
         // Separate short loops let the processor overlap the cache misses of several rows.
         let hashes: Vec<u64> = (0..self.input.rows()).map(hash_of).collect();
         self.candidates = hashes.into_iter().map(|hash| self.buckets.first(hash)).collect();
-        Ok(())
-    }
-
-    async fn load(&mut self, source: &Source, context: &mut Context) -> Result<(), TableError> {
-        context.memory.release(record_bytes(&self.records));
-        self.records = Arc::default();
-        let all = self.read_all_if_cheaper(source, context).await?;
-        self.is_complete = all.is_some();
-        let mut records = match all {
-            Some(all) => all,
-            None => {
-                let (own, other) = &source.on[0];
-                let values = distinct_values(&self.input, own, other)?;
-                self.lookups += values.len() as u64;
-                source.look_up(own, &values, context).await?
-            }
-        };
-        // Buckets return the newest entry first.
-        records.reverse();
-        self.buckets = index(&records, source);
-        self.records = records.into();
-        Ok(())
+        self.row = 0;
     }
 
     async fn read_all_if_cheaper(
@@ -119,8 +142,7 @@ impl Stage {
         }
     }
 
-    /// Returns the next joined rows, which may be none.
-    pub(super) fn probe(&mut self, source: &Source) -> Batch {
+    fn probe(&mut self, source: &Source) -> Batch {
         let mut pairs = Vec::with_capacity(BATCH_ROWS);
         while pairs.len() < BATCH_ROWS
             && let Some(candidate) = self.candidates.get_mut(self.row)

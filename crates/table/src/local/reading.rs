@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
 use super::LocalTable;
+use super::found::{Found, Output};
 use super::view::{Span, View, Walk};
 use crate::error::TableError;
-use crate::object::{Object, first_object, objects, push_objects};
+use crate::object::{Object, first_object, objects};
 use crate::query::{Comparison, Pattern, Planner, Route, Spans, Test, equal};
 use crate::traversal::rows_after;
 
@@ -105,7 +106,7 @@ pub(crate) fn range(
     let bound = |bound: &Bound<Term>| bound.as_ref().map(|term| table.key_bytes(term));
     let (from, to) = (bound(&range.from), bound(&range.to));
     let span = Span { source: Source::Rows, from, to, reverse: range.reverse };
-    collect(view, table, &[span], range.limit, |_, _| true)
+    collect(view, table, &[span], Output { limit: range.limit, ..Output::default() }, |_, _| true)
 }
 
 /// Returns the records whose attribute equals `value`. As with keys, 1 equals 1.0 only in an `ordered_set`.
@@ -125,7 +126,7 @@ pub(crate) fn index_read(
     };
     let spans = spans_in(&Source::Index(index.clone()), spans, false);
     let numbers = table.kind().keying();
-    collect(view, table, &spans, None, |record, _| {
+    collect(view, table, &spans, Output::default(), |record, _| {
         let found = record.get(usize::from(index.first()));
         found.is_some_and(|found| match collation.is_plain_except_for_nil() {
             true => equal(collation.resolve(found), value.view(), numbers),
@@ -154,7 +155,9 @@ pub(crate) fn match_object(
     // The pattern of an older program lacks the attributes that were appended since.
     let is_older = table.schema().had_arity(pattern.slots().len());
     let padded = is_older.then(|| pattern.padded_to(table.schema().arity()));
-    find(view, table, route, (None, false), |record, _| padded.as_ref().unwrap_or(pattern).matches(record))
+    find(view, table, route, Output::default(), |record, _| {
+        padded.as_ref().unwrap_or(pattern).matches(record)
+    })
 }
 
 /// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.
@@ -162,7 +165,7 @@ pub(crate) fn find(
     view: &mut impl View,
     table: &LocalTable,
     route: Route,
-    (limit, reverse): (Option<usize>, bool),
+    output @ Output { reverse, .. }: Output<'_>,
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     // Unordered rows are never walked backwards.
@@ -173,15 +176,15 @@ pub(crate) fn find(
             if all.reverse {
                 keys.reverse();
             }
-            return find_keys(view, table, keys, limit, wanted);
+            return find_keys(view, table, keys, output, wanted);
         }
         Route::Spans(source, spans) => spans_in(&source, spans, reverse),
         Route::Scan => smallvec![all.clone()],
     };
-    match collect(view, table, &spans, limit, &mut wanted) {
+    match collect(view, table, &spans, output, &mut wanted) {
         // The index was dropped or is newer than the snapshot, so scan the rows instead.
         Err(TableError::Store(StoreError::NoIndex { .. })) => {
-            collect(view, table, &[all], limit, &mut wanted)
+            collect(view, table, &[all], output, &mut wanted)
         }
         answer => answer,
     }
@@ -191,21 +194,19 @@ fn find_keys(
     view: &mut impl View,
     table: &LocalTable,
     keys: Vec<Vec<u8>>,
-    limit: Option<usize>,
+    output: Output<'_>,
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
-    let limit = limit.unwrap_or(usize::MAX);
-    let mut found = Vec::new();
+    let mut found = Found::new(table, output);
     for key in keys {
-        if found.len() >= limit {
+        if found.is_full() {
             break;
         }
         if let Some(row) = view.row(table, &key)? {
-            push_objects(&row, &mut found, &mut wanted);
+            found.add(&row, &mut wanted);
         }
     }
-    found.truncate(limit);
-    Ok(found)
+    found.finish()
 }
 
 pub(crate) fn fold<A>(
@@ -229,31 +230,36 @@ pub(crate) fn collect(
     view: &mut impl View,
     table: &LocalTable,
     spans: &[Span],
-    limit: Option<usize>,
+    output: Output<'_>,
     mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
-    let limit = limit.unwrap_or(usize::MAX);
-    let mut found: Vec<Object> = Vec::new();
-    // A bag's key has one index entry per value, and each entry leads to all its records, so deduplicate.
-    let is_indexed = spans.iter().any(|span| span.source != Source::Rows);
-    let mut met: Option<HashSet<Box<[u8]>>> = (table.kind() == Kind::Bag && is_indexed).then(HashSet::new);
+    let (mut found, mut seen) = (Found::new(table, output), SeenKeys::of(table, spans));
     for span in spans {
-        if found.len() >= limit {
+        if found.is_full() {
             break;
         }
-        // Index and range reads count as uses for eviction. A full scan does not.
-        let is_sought = *span != Span { reverse: span.reverse, ..Span::all() };
+        let is_sought = span.is_sought();
         view.walk(table, span, &mut |row: &Row| {
-            if met.as_mut().is_none_or(|met| met.insert(row.key().into())) {
-                let known = found.len();
-                push_objects(row, &mut found, &mut wanted);
-                if is_sought && found.len() > known {
-                    table.copy().record_access(row);
-                }
+            if seen.is_new(row) && found.add(row, &mut wanted) && is_sought {
+                table.copy().record_access(row);
             }
-            if found.len() >= limit { Walk::Stop } else { Walk::On }
+            if found.is_full() { Walk::Stop } else { Walk::On }
         })?;
     }
-    found.truncate(limit);
-    Ok(found)
+    found.finish()
+}
+
+/// The rows that a walk has visited, if it can visit one twice. A bag's key has one index entry per value, and each
+/// entry leads to all its records.
+pub(super) struct SeenKeys(Option<HashSet<Box<[u8]>>>);
+
+impl SeenKeys {
+    pub(super) fn of(table: &LocalTable, spans: &[Span]) -> Self {
+        let is_indexed = spans.iter().any(|span| span.source != Source::Rows);
+        Self((table.kind() == Kind::Bag && is_indexed).then(HashSet::new))
+    }
+
+    pub(super) fn is_new(&mut self, row: &Row) -> bool {
+        self.0.as_mut().is_none_or(|keys| keys.insert(row.key().into()))
+    }
 }

@@ -24,6 +24,11 @@ impl Span {
         Self { source: Source::Rows, from: Bound::Unbounded, to: Bound::Unbounded, reverse: false }
     }
 
+    /// Whether its rows count as used for eviction. Those of a full scan do not.
+    pub(crate) fn is_sought(&self) -> bool {
+        *self != Self { reverse: self.reverse, ..Self::all() }
+    }
+
     pub(crate) fn contains(&self, position: &[u8]) -> bool {
         let bounds = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
         // The type is explicit because the `bytes` crate adds comparisons with `[u8]`, which breaks

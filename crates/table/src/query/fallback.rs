@@ -68,22 +68,27 @@ impl Query {
             .sorted_by(schema, Sort { keys: places.into_iter().map(key).collect(), after: Vec::new() })
     }
 
-    /// Whether the query has neither comparisons nor a sort order.
+    /// Whether the query has only a condition, a limit and a direction.
     pub(crate) fn is_plain(&self) -> bool {
-        self.comparisons.is_empty() && self.sort.is_none()
+        self.comparisons.is_empty()
+            && self.sort.is_none()
+            && self.needed.is_none()
+            && self.refinement.is_none()
     }
 
     /// Whether the [`portable`](Self::portable) query may find more records than this one.
     pub(crate) fn is_widened(&self, knows_collations: bool) -> bool {
         let sorted = self.sort.iter().flat_map(|sort| &sort.keys).map(|key| &key.comparison);
         let mut all = self.comparisons.0.iter().map(|(_, of)| of).chain(sorted);
-        all.any(|of| !knows_collations || of.decoded.is_some())
+        self.refinement.is_some() || all.any(|of| !knows_collations || of.decoded.is_some())
     }
 
     /// Returns a query that another node can run, and that finds at least the records of this one.
     pub(crate) fn portable(&self, knows_collations: bool) -> Self {
         let mut portable = self.clone();
         let mut is_exact = self.relax(&mut portable.condition, true, knows_collations);
+        is_exact &= portable.refinement.take().is_none();
+        portable.needed.take_if(|_| !knows_collations);
         if portable.condition.check().is_err() {
             (portable.condition, is_exact) = (Condition::all(), false);
         }
@@ -92,7 +97,11 @@ impl Query {
         let can_sort =
             |sort: &Sort| knows_collations && sort.keys.iter().all(|key| key.comparison.decoded.is_none());
         if !(is_exact && self.sort().is_none_or(can_sort)) {
-            (portable.sort, portable.limit) = (None, None);
+            // The caller needs the attributes that it sorts by or tests again.
+            if portable.sort.take().is_some() || !self.comparisons.is_empty() {
+                portable.needed = None;
+            }
+            (portable.limit, portable.page_bytes) = (None, None);
         }
         portable
     }

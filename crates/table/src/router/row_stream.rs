@@ -1,6 +1,6 @@
 //! Streams the rows of one replica to any node, in pages of bounded size. A large row spans several pages.
 //!
-//! A stream has *rounds*. The first returns all rows. In a live stream, each further round returns the rows that
+//! A stream has *rounds*. The first returns all rows, or those that match a query. In a live stream, each further round returns the rows that
 //! have changed, including every write that was acknowledged before the round began.
 //!
 //! Invariant: a lost page can be requested again, so no row is skipped or duplicated.
@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::{ChangeTracker, Keys, Row, Scan, Snapshot, StoreError, row_image};
 use parking_lot::Mutex;
 
@@ -16,9 +17,13 @@ use super::Destination;
 use super::remote::{RemoteSession, Reply, Request};
 use crate::error::TableError;
 use crate::local::LocalTable;
+use crate::local::matching_rows::MatchingRows;
+use crate::query::Query;
 use crate::table_version::TableVersion;
 
 const PAGE_BYTES: usize = 128 << 10;
+/// The most pages of the table that a search examines for one page of its stream, which may therefore be empty.
+const EXAMINED_PAGES: usize = 64;
 /// How long a snapshot is kept for a reader on another node.
 pub(crate) const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 /// How long a stream is kept after its reader has stopped or lost its connection.
@@ -49,6 +54,7 @@ impl RowChange {
 enum Source {
     Snapshot(Arc<Snapshot>),
     Live(ChangeTracker),
+    Search(Snapshot, Box<MatchingRows>),
 }
 
 /// The session of a stream, on the replica.
@@ -81,6 +87,24 @@ impl LocalTable {
         Ok(Reply::Session { id, reply: Box::new(Reply::of_count(clock)) })
     }
 
+    /// Opens a stream of the rows that match, and replies with its first page.
+    pub(crate) async fn open_search(&self, query: &Query) -> Result<Reply, TableError> {
+        let shape = self.shape();
+        self.read_barrier().await?;
+        let snapshot = self.settled_snapshot(SNAPSHOT_TTL_MS).await?;
+        let mut sender =
+            Sender::new(Source::Search(snapshot, Box::new(MatchingRows::new(self, query.clone())?)));
+        let (bytes, ends_round) = sender.take_page(self)?;
+        if self.shape() != shape {
+            return Err(TableError::Transforming(self.name()));
+        }
+        let page = Reply::Rows { bytes, ends_round };
+        if ends_round {
+            return Ok(page);
+        }
+        Ok(Reply::Session { id: self.open_session(Mutex::new(sender), IDLE_LIMIT)?, reply: Box::new(page) })
+    }
+
     /// Returns the next page of a stream, or the previous one again.
     pub(crate) async fn page_of_stream(&self, session: u64, page: u32) -> Result<Reply, TableError> {
         let Some(sender) = self.session::<Mutex<Sender>>(session) else { return Ok(Reply::NoSession) };
@@ -93,7 +117,7 @@ impl LocalTable {
             if let Err(cause) = sender.next_page(self) {
                 // A retry would skip the rows that this page has consumed.
                 self.router.sessions.close(session);
-                return Err(TableError::reading(self.name(), cause));
+                return Err(cause);
             }
         } else if page.checked_add(1) != Some(sender.pages) {
             return Ok(Reply::NoSession);
@@ -122,48 +146,58 @@ impl Sender {
     }
 
     /// Returns the next page, and whether it is the last. The page cannot be requested again.
-    pub(crate) fn take_page(&mut self, table: &LocalTable) -> Result<(Vec<u8>, bool), StoreError> {
+    pub(crate) fn take_page(&mut self, table: &LocalTable) -> Result<(Vec<u8>, bool), TableError> {
         self.next_page(table)?;
         Ok((std::mem::take(&mut self.last_page), self.has_ended_round))
     }
 
-    fn next_page(&mut self, table: &LocalTable) -> Result<(), StoreError> {
+    fn next_page(&mut self, table: &LocalTable) -> Result<(), TableError> {
+        let failed = |cause| TableError::reading(table.name(), cause);
         if let (true, Source::Live(tracker)) = (self.has_ended_round, &self.source) {
             self.changed = tracker.take();
         }
         let mut page: Vec<u8> = self.unsent.drain(..self.unsent.len().min(PAGE_BYTES)).collect();
-        while page.len() < PAGE_BYTES
-            && let Some(change) = self.next_change(table)?
-        {
-            page = encode(&change, page)?;
+        let (mut examined, mut is_finished) = (0, false);
+        while page.len() < PAGE_BYTES && examined < EXAMINED_PAGES && !is_finished {
+            if let Some(row) = self.scanned.next() {
+                page = encode(&RowChange::Put(row), page).map_err(failed)?;
+            } else if let Some(rows) = self.next_rows(table)? {
+                examined += usize::from(matches!(self.source, Source::Search(..)));
+                self.scanned = rows.into_iter();
+            } else if let Some(key) = self.changed.pop_first() {
+                let row = table.copy().read_including_expired(&key).map_err(failed)?;
+                page = encode(&row.map_or(RowChange::Delete(key), RowChange::Put), page).map_err(failed)?;
+            } else {
+                is_finished = true;
+            }
         }
         if page.len() > PAGE_BYTES {
             self.unsent = page.split_off(PAGE_BYTES).into();
         }
-        (self.has_ended_round, self.last_page) = (page.len() < PAGE_BYTES, page);
+        (self.has_ended_round, self.last_page) = (is_finished, page);
         self.pages += 1;
-        if let Source::Live(tracker) = &self.source { tracker.check() } else { Ok(()) }
+        if let Source::Live(tracker) = &self.source { tracker.check().map_err(failed) } else { Ok(()) }
     }
 
-    fn next_change(&mut self, table: &LocalTable) -> Result<Option<RowChange>, StoreError> {
-        let snapshot = if let Source::Snapshot(snapshot) = &self.source { Some(&**snapshot) } else { None };
-        loop {
-            if let Some(row) = self.scanned.next() {
-                return Ok(Some(RowChange::Put(row)));
-            }
-            let Some(page) = self.scan.next_page(table.store(), table.copy(), snapshot)? else { break };
-            self.scanned = page.rows.into_iter();
-        }
-        let Some(key) = self.changed.pop_first() else { return Ok(None) };
-        let row = table.copy().read_including_expired(&key)?;
-        Ok(Some(row.map_or(RowChange::Delete(key), RowChange::Put)))
+    /// The next rows of the first round.
+    fn next_rows(&mut self, table: &LocalTable) -> Result<Option<Vec<Row>>, TableError> {
+        let snapshot = match &mut self.source {
+            Source::Search(snapshot, rows) => return rows.next_page(table, snapshot),
+            Source::Snapshot(snapshot) => Some(&**snapshot),
+            Source::Live(_) => None,
+        };
+        let page = self.scan.next_page(table.store(), table.copy(), snapshot);
+        Ok(page.map_err(|cause| TableError::reading(table.name(), cause))?.map(|page| page.rows))
     }
 }
 
 /// The reader of a stream.
 pub(crate) struct RowStream {
-    session: RemoteSession,
-    /// The replica's commit clock when the stream was opened.
+    /// `None` for a search that has only one page.
+    session: Option<RemoteSession>,
+    /// The page that came with the reply that opened the stream.
+    first_page: Option<Reply>,
+    /// The replica's commit clock when the stream was opened, or 0 for a search.
     pub(crate) clock: u64,
     pages: u32,
     decoder: PageDecoder,
@@ -182,10 +216,31 @@ impl RowStream {
         Self::open(table, to, true).await
     }
 
+    /// Like [`of_snapshot`](Self::of_snapshot), but may leave out rows that do not match a query.
+    pub(crate) async fn of_search(
+        table: &TableVersion,
+        to: Destination,
+        query: Query,
+    ) -> Result<Self, TableError> {
+        if !table.router.has_level(FormatLevel::SEARCH_STREAMS) {
+            return Self::of_snapshot(table, to).await;
+        }
+        Ok(match table.ask_holder(to, None, Request::OpenSearch(query)).await? {
+            (holder, Reply::Session { id, reply }) => {
+                Self::new(Some(RemoteSession::new(table, holder, id)), Some(*reply), 0)
+            }
+            (_, only_page) => Self::new(None, Some(only_page), 0),
+        })
+    }
+
     async fn open(table: &TableVersion, to: Destination, is_live: bool) -> Result<Self, TableError> {
         let (session, clock) = RemoteSession::open(table, to, Request::OpenStream { is_live }).await?;
-        let (session, clock) = (session.kept_alive(IDLE_LIMIT), clock.size()?);
-        Ok(Self { session, clock, pages: 0, decoder: PageDecoder::default(), has_ended_round: false })
+        Ok(Self::new(Some(session), None, clock.size()?))
+    }
+
+    fn new(session: Option<RemoteSession>, first_page: Option<Reply>, clock: u64) -> Self {
+        let session = session.map(|session| session.kept_alive(IDLE_LIMIT));
+        Self { session, first_page, clock, pages: 0, decoder: PageDecoder::default(), has_ended_round: false }
     }
 
     /// Returns the entries that the next page completes. After the end of a round, this starts the next one.
@@ -193,22 +248,24 @@ impl RowStream {
     /// # Errors
     /// `SnapshotExpired` if the stream cannot continue, for example because its replica has stopped.
     pub(crate) async fn next_page(&mut self) -> Result<Vec<RowChange>, TableError> {
-        let reply = self.session.ask(Request::Page { session: self.session.id, page: self.pages }).await?;
+        let reply = match (self.first_page.take(), &self.session) {
+            (Some(page), _) => page,
+            (None, Some(session)) => {
+                session.ask(Request::Page { session: session.id, page: self.pages }).await?
+            }
+            (None, None) => Reply::NoSession,
+        };
         let Reply::Rows { bytes, ends_round } = reply else { return Err(reply.unexpected()) };
         (self.pages, self.has_ended_round) = (self.pages + 1, ends_round);
         Ok(self.decoder.decode(bytes)?)
     }
 
-    /// The next rows of the first round, or `None` at its end.
+    /// The next rows of the first round, which may be none, or `None` at its end.
     pub(crate) async fn next_rows(&mut self) -> Result<Option<Vec<Row>>, TableError> {
-        while !self.has_ended_round {
-            let rows: Vec<Row> =
-                self.next_page().await?.into_iter().filter_map(RowChange::into_row).collect();
-            if !rows.is_empty() {
-                return Ok(Some(rows));
-            }
+        if self.has_ended_round {
+            return Ok(None);
         }
-        Ok(None)
+        Ok(Some(self.next_page().await?.into_iter().filter_map(RowChange::into_row).collect()))
     }
 }
 

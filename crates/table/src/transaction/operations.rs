@@ -1,11 +1,12 @@
 //! The reads and writes of a transaction. Each runs on this node's replica, or is sent to a node that has one.
 
-use mnemon_store::{Kind, Row};
+use mnemon_store::{Kind, Row, Snapshot};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use super::Transaction;
 use super::serve::Action;
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::local::reading::{self, KeyRange, Step};
 use crate::object::{Object, objects};
 use crate::prepared::Prepared;
@@ -292,6 +293,26 @@ impl Transaction {
             return selection::complete(table, query, reply.objects()?);
         }
         self.reading(table, |view, table| selection::select(view, table, query))
+    }
+
+    /// Whether the transaction reads the table from a snapshot on this node.
+    pub(crate) async fn has_snapshot_of(&self, table: &Table) -> Result<bool, TableError> {
+        if !self.0.read_only || table.is_remote() {
+            return Ok(false);
+        }
+        // The first read decides where the transaction runs.
+        self.select(table, &Query::all().limit(0)).await?;
+        Ok(self.is_in_group(table) && self.0.attempt.lock().remote.is_none())
+    }
+
+    /// Reads the snapshot that [`has_snapshot_of`](Self::has_snapshot_of) has found.
+    pub(crate) fn read_snapshot<T>(
+        &self,
+        table: &Table,
+        read: impl FnOnce(&LocalTable, &Snapshot) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        let (attempt, current) = self.enter(table)?;
+        read(&current, attempt.snapshot.as_ref().ok_or(TableError::NoTransaction)?)
     }
 
     /// Runs a read that is given as data.

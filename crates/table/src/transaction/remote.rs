@@ -25,6 +25,7 @@ use crate::prepared::Prepared;
 use crate::router::Destination;
 use crate::router::partitioned::Merge;
 use crate::router::remote::{Read, Reply, Request};
+use crate::search_limit::across_partitions;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -90,7 +91,9 @@ impl Transaction {
                     return Ok(None);
                 }
             }
-            let answer = self.run_in_sessions(table, prepare()?).await;
+            let action = prepare()?;
+            let is_whole = matches!(&action.value, Action::Read(read) if read.is_unlimited());
+            let answer = across_partitions(is_whole, self.run_in_sessions(table, action)).await;
             let mut attempt = self.0.attempt.lock();
             attempt.check_running()?;
             match answer {

@@ -6,7 +6,7 @@ use mnemon_store::{Kind, ManualClock};
 use mnemon_table::join::{AttributeRef, Expression, Function, Input, Join, SortKey};
 use mnemon_table::query::{Condition, Query, Test};
 use mnemon_table::schema::{Schema, parse_attributes};
-use mnemon_table::{Catalog, Table, TableError, Transaction};
+use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, Term};
 use mnemon_testkit::{Random, Seed, scaled};
 
@@ -116,8 +116,7 @@ async fn joins_agree_with_nested_loops() {
         let mut join = random_join(&catalog, &mut random).await;
         let expected = nested_loops(&join).await;
         assert_eq!(sorted(run(&join, None).await.unwrap()), expected, "{join:?}");
-        let options =
-            mnemon_table::TransactionOptions { read_only: expected.len() > 500, deadline_ms: 5_000 };
+        let options = TransactionOptions { read_only: expected.len() > 500, deadline_ms: 5_000 };
         let found = catalog.transaction_with(options, |transaction| run(&join, Some(transaction))).await;
         assert_eq!(sorted(found.unwrap()), expected, "{join:?}");
 
@@ -170,4 +169,23 @@ async fn only_joins_that_must_buffer_reach_the_memory_limit() {
     }
     ordered.limit = Some(2);
     assert_eq!(run(&ordered, None).await.unwrap(), [[0_i64], [1]]);
+}
+
+#[tokio::test]
+async fn one_row_may_match_more_records_than_fit_in_memory() {
+    const RECORDS: i64 = 3_000;
+    let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+    let shops = create(&catalog, "shops", Kind::Set, vec![[1, 0, 0].map(Term::Int)]).await;
+    let invoices = (0..RECORDS).map(|key| [key, 1, 0].map(Term::Int)).collect();
+    let mut join = Join::new(shops);
+    join.inputs.push(Input::new(create(&catalog, "invoices", Kind::Set, invoices).await));
+    join.equate(at(0, 0), at(1, 1)).unwrap();
+    (join.columns, join.max_bytes) = (vec![Expression::Count], 100_000);
+    assert_eq!(run(&join, None).await.unwrap(), [[RECORDS]]);
+    let within = async |read_only| {
+        let (options, join) = (TransactionOptions { read_only, ..TransactionOptions::default() }, &join);
+        catalog.transaction_with(options, |transaction| run(join, Some(transaction))).await
+    };
+    assert_eq!(within(true).await.unwrap(), [[RECORDS]]);
+    assert_eq!(within(false).await, Err(TableError::JoinTooLarge(100_000)));
 }

@@ -15,6 +15,7 @@ mod fetching;
 mod histories;
 mod joins;
 mod lagging;
+mod large_results;
 mod late;
 mod machine;
 mod model;

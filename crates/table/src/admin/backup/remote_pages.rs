@@ -81,6 +81,9 @@ async fn send_pages(of: &TableSnapshot, send: &PageSender, ahead: &Semaphore) ->
     }
     for mut scan in scans {
         while let Some(rows) = scan.next_rows().await? {
+            if rows.is_empty() {
+                continue;
+            }
             let Ok(permit) = ahead.acquire().await else { return Ok(()) };
             permit.forget();
             drop(send.send(Ok(Some(rows))));

@@ -1,4 +1,4 @@
-//! Folds over a partitioned table without holding all its records in memory.
+//! Folds over a partitioned `ordered_set` without holding all its records in memory.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +10,6 @@ use crate::directory::Partitioned;
 use crate::error::TableError;
 use crate::local::reading::KeyRange;
 use crate::object::Object;
-use crate::query::Query;
 use crate::router::remote::{Read, Request};
 use crate::table_version::TableVersion;
 
@@ -18,20 +17,6 @@ use crate::table_version::TableVersion;
 const PAGE_RECORDS: usize = 256;
 
 impl TableVersion {
-    /// Folds the records one partition at a time, so that only one partition's records are in memory.
-    pub(crate) async fn fold_partitions<A>(
-        &self,
-        of: &Partitioned,
-        mut sum: A,
-        mut step: impl FnMut(A, &Object) -> A,
-    ) -> Result<A, TableError> {
-        for partition in 0..of.names().len() {
-            let found = self.read_partition(of, partition, Read::Select(Query::all())).await?;
-            sum = found.iter().fold(sum, &mut step);
-        }
-        Ok(sum)
-    }
-
     /// Folds the records of an `ordered_set` in key order, as a k-way merge with one page per partition in
     /// memory.
     pub(crate) async fn fold_in_order<A>(

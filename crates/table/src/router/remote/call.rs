@@ -10,6 +10,7 @@ use super::request::{Envelope, Reply, Request, undecodable};
 use crate::error::TableError;
 use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
 use crate::schema::Schema;
+use crate::search_limit;
 use crate::table::Table;
 
 /// A node that runs a call.
@@ -118,6 +119,7 @@ impl TableCall {
             Ok(Reply::Refused(refusal)) => Err(refusal.into_error(self.table.name(), causes)),
             Err(error) if self.to.is_partition() => Err(error.with_table(self.table.name())),
             Ok(mut reply) => {
+                search_limit::receive(|| reply.record_bytes())?;
                 reply.offset_versions(self.table.version_offset(self.to.epoch()));
                 Ok(reply)
             }

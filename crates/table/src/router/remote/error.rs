@@ -99,6 +99,7 @@ pub enum RemoteError {
     Occupied { node: String, keys: Option<u64> },
     Disc(String),
     Duplicate(String),
+    SearchTooLarge(usize),
 }
 
 impl From<TableError> for RemoteError {
@@ -120,6 +121,7 @@ impl From<TableError> for RemoteError {
             TableError::Unsupported { cause, .. } => Self::Unsupported(cause.to_owned()),
             TableError::Refused { cause, .. } => Self::Refused(cause),
             TableError::TooLarge(rows) => Self::TooLarge(rows),
+            TableError::SearchTooLarge(bytes) => Self::SearchTooLarge(bytes),
             TableError::CrossGroup(_) => Self::CrossGroup,
             TableError::Conflict => Self::Conflict,
             TableError::Aborted(cause) => Self::Aborted(cause),
@@ -162,6 +164,7 @@ impl RemoteError {
             Self::Unsupported(cause) => TableError::Unsupported { table, cause: causes.intern(cause) },
             Self::Refused(cause) => TableError::Refused { table, cause },
             Self::TooLarge(rows) => TableError::TooLarge(rows),
+            Self::SearchTooLarge(bytes) => TableError::SearchTooLarge(bytes),
             Self::CrossGroup => TableError::CrossGroup(table),
             Self::Conflict => TableError::Conflict,
             Self::Aborted(cause) => TableError::Aborted(cause),

@@ -12,6 +12,7 @@ use crate::query::{Pattern, Query};
 use crate::router::Address;
 use crate::router::remote_events::EventImage;
 use crate::schema::{AccessMode, Column, Placement};
+use crate::search_limit;
 use crate::table_version::TableInfo;
 use crate::transaction::TransactionStep;
 use crate::transaction::cross_group::ReadState;
@@ -104,6 +105,8 @@ pub(crate) enum Request {
     RecordsAfter(Vec<Term>, usize),
     /// Succeeds once no staging session that has fenced the table can still switch it.
     SettleStaging,
+    /// Opens a stream of the rows that match, and returns its first page. If that is the last, there is no session.
+    OpenSearch(Query),
 }
 
 /// A read of records or keys.
@@ -183,6 +186,7 @@ impl Request {
             | Self::Definition
             | Self::SettleStaging
             | Self::OpenStream { .. }
+            | Self::OpenSearch(_)
             | Self::Page { .. }
             | Self::Subscribe { .. }
             | Self::TakeLease(_)
@@ -203,6 +207,7 @@ impl Request {
                 | Self::Read(_)
                 | Self::ReadIn(..)
                 | Self::RecordsAfter(..)
+                | Self::OpenSearch(_)
                 | Self::Write(_)
                 | Self::Commit(_)
                 | Self::TimeToLive(_)
@@ -307,6 +312,7 @@ pub(crate) fn undecodable() -> TableError {
 
 impl Reply {
     pub(crate) fn of_objects(objects: &[Object]) -> Result<Self, TableError> {
+        search_limit::check(objects.iter().map(Object::bytes).sum())?;
         let record = |object: &Object| Ok((object.version(), object.to_record()?));
         objects.iter().map(record).collect::<Result<_, TableError>>().map(Self::Records)
     }
@@ -320,6 +326,15 @@ impl Reply {
         match self {
             Self::Session { reply, .. } | Self::Advanced(reply) => reply.has_records(),
             other => matches!(other, Self::Records(_) | Self::Events(_)),
+        }
+    }
+
+    /// The size of the records.
+    pub(super) fn record_bytes(&self) -> usize {
+        match self {
+            Self::Session { reply, .. } | Self::Advanced(reply) => reply.record_bytes(),
+            Self::Records(records) => records.iter().map(|(_, record)| record.as_bytes().len()).sum(),
+            _ => 0,
         }
     }
 

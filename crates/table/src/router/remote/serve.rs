@@ -1,6 +1,9 @@
 //! Runs a request once, on this node's replica. Retries are left to the caller's router.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
+use mnemon_control::FormatLevel;
 use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 
 use super::error::RemoteError;
@@ -11,6 +14,7 @@ use crate::local::view::{CurrentView, SnapshotView, View};
 use crate::local::{LocalTable, reading};
 use crate::operations::READ_DEADLINE_MS;
 use crate::schema::partition_of;
+use crate::search_limit::limit_searches;
 use crate::selection;
 use crate::table::Table;
 
@@ -20,17 +24,23 @@ impl Catalog {
     pub fn serve<'f>(&'f self, request: &'f [u8], max_bytes: usize) -> BoxFuture<'f, Option<Vec<u8>>> {
         Box::pin(async move {
             let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
+            // An older caller cannot decode the error of this limit.
+            let search_bytes =
+                if self.router.has_level(FormatLevel::SEARCH_STREAMS) { max_bytes } else { usize::MAX };
+            let serve = |table: Arc<Table>| {
+                let Envelope { schema, request, .. } = &envelope;
+                limit_searches(search_bytes, async move { table.serve(*schema, request).await })
+            };
             let reply = match self.directory().admit(&envelope.address.to, envelope.address.group) {
                 Some(table) if envelope.request.is_plain() => {
-                    let served =
-                        self.router.limit_wait(table.serve(envelope.schema, &envelope.request)).await;
+                    let served = self.router.limit_wait(serve(table.clone())).await;
                     served.unwrap_or_else(Err).map_err(|cause| match (&cause, table.local()) {
                         // Only this replica has left, so the caller must try another.
                         (TableError::Transforming(_), Err(left @ TableError::NoCopy { .. })) => left,
                         _ => cause,
                     })
                 }
-                Some(table) => table.serve(envelope.schema, &envelope.request).await,
+                Some(table) => serve(table).await,
                 // The session has ended with its replica. Without a reply, the caller would wait for this node.
                 None if envelope.is_in_session => Ok(Reply::NoSession),
                 None => return None,
@@ -129,6 +139,7 @@ impl LocalTable {
                 Box::pin(self.catalog()?.admin().fence_rows(self, *fence, *purpose)).await
             }
             Request::OpenStream { is_live } => self.open_stream(*is_live).await,
+            Request::OpenSearch(query) => self.open_search(query).await,
             Request::Page { session, page } => self.page_of_stream(*session, *page).await,
             Request::Subscribe { is_detailed } => self.open_subscription(*is_detailed).await,
             Request::Events { session, batch } => self.next_events(*session, *batch).await,
@@ -183,6 +194,16 @@ impl Read {
         if let Self::Lookup(key) = self { Some(key) } else { None }
     }
 
+    /// Whether the result has every record that each partition finds.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        match self {
+            Self::Range(range) => range.limit.is_none(),
+            Self::Select(query) => query.max_records().is_none(),
+            Self::Index { .. } | Self::Match(_) => true,
+            Self::Lookup(_) | Self::Step(..) => false,
+        }
+    }
+
     /// Runs the read against a state of the table.
     pub(crate) fn run(&self, view: &mut impl View, table: &LocalTable) -> Result<Reply, TableError> {
         Reply::of_objects(&match self {
@@ -192,7 +213,7 @@ impl Read {
                 reading::index_read(view, table, &table.index_on(attribute)?, value)?
             }
             Self::Match(pattern) => reading::match_object(view, table, pattern)?,
-            Self::Select(query) => selection::select(view, table, query)?,
+            Self::Select(query) => selection::select_trimmed(view, table, query)?,
             Self::Step(step, key) => {
                 return Ok(Reply::Keys(
                     reading::step(view, table, *step, key.first())?.into_iter().collect(),

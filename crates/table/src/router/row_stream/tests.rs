@@ -55,7 +55,7 @@ async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
     }
     catalog.maintenance().end_subscriptions();
     assert!(matches!(table.local().unwrap().page_of_stream(abandoned, 0).await, Ok(Reply::NoSession)));
-    assert!(slow.next_rows().await.unwrap().is_none());
+    assert!(slow.next_page().await.unwrap().is_empty() && slow.has_ended_round);
 }
 
 #[test]

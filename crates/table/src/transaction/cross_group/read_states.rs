@@ -25,6 +25,7 @@ use crate::router::Destination;
 use crate::router::partitioned::Merge;
 use crate::router::remote::{Read, Reply, Request, undecodable};
 use crate::search::MidCommit;
+use crate::search_limit::across_partitions;
 use crate::table_version::TableVersion;
 use crate::transaction::TransactionOptions;
 
@@ -51,14 +52,14 @@ impl TableVersion {
     #[cold]
     pub(crate) fn search_anywhere(&self, read: Read) -> Boxed<'_, Reply> {
         Box::pin(async move {
-            let table = self.current();
+            let (table, is_whole) = (self.current(), read.is_unlimited());
             let is_split = |_: &Arc<Catalog>| {
                 table.partitions().is_some_and(|of| table.partition_of_read(of, &read).is_err())
             };
             let Some(catalog) = table.cross_group_catalog().filter(is_split) else {
-                return self.ask(Request::Read(read)).await;
+                return across_partitions(is_whole, self.ask(Request::Read(read))).await;
             };
-            match table.search_unchanged(&catalog, read.clone()).await {
+            match across_partitions(is_whole, table.search_unchanged(&catalog, read.clone())).await {
                 Err(TableError::Conflict | TableError::Transforming(_)) => {}
                 found => return found,
             }

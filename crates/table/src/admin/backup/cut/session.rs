@@ -192,8 +192,7 @@ impl LedGroup {
 fn next_page(session: &Mutex<Session>, piece: usize) -> Result<Page, TableError> {
     let (table, mut sender) =
         session.lock().streams.get_mut(piece).and_then(Option::take).ok_or_else(closed)?;
-    let page = sender.take_page(table.first_version().local()?);
-    let (bytes, is_last) = page.map_err(|cause| TableError::reading(table.name(), cause))?;
+    let (bytes, is_last) = sender.take_page(table.first_version().local()?)?;
     if !is_last && let Some(stream) = session.lock().streams.get_mut(piece) {
         *stream = Some((table, sender));
     }
