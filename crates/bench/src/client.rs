@@ -141,6 +141,24 @@ impl Client {
         Ok(answer)
     }
 
+    /// Sends a command, and returns the first line of its reply. No string in the reply may have a line break.
+    ///
+    /// # Errors
+    /// Fails if the reply does not arrive.
+    pub(crate) fn ask_head(&mut self, words: &[&str]) -> Result<String, Error> {
+        let following = |line: &str| match line.split_at_checked(1) {
+            Some(("*", count)) => count.parse().unwrap_or(0),
+            Some(("$", length)) => usize::from(length != "-1"),
+            _ => 0,
+        };
+        let head = self.ask(words, 1)?.concat();
+        let mut unread = following(&head);
+        while unread > 0 {
+            unread = unread - 1 + following(&self.line()?);
+        }
+        Ok(head)
+    }
+
     /// Sends a command and reads its reply, a multi-line bulk string.
     ///
     /// # Errors

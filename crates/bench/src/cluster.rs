@@ -7,6 +7,7 @@ mod nodes;
 pub(crate) mod partitioned;
 pub(crate) mod programs;
 mod redis_cluster;
+pub(crate) mod shared;
 mod slots;
 mod tasks;
 mod trio;

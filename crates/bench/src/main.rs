@@ -89,6 +89,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
             Bench::Transfers,
             Bench::Partitioned,
             Bench::Changes,
+            Bench::Shared,
         ]
         .into_iter()
         .any(|bench| options.wants(bench));
@@ -131,6 +132,11 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
                 && let Err(error) = cluster::changes::run(options, &mut report, &mnemon)
             {
                 report.failed("changes", "all", &error)?;
+            }
+            if options.wants(Bench::Shared)
+                && let Err(error) = cluster::shared::run(options, &mut report, &mnemon)
+            {
+                report.failed("shared", "all", &error)?;
             }
         }
         Some(Err(error)) => report.failed("server", "start", &error)?,

@@ -82,6 +82,8 @@ pub(crate) enum Bench {
     Partitioned,
     /// Creating a partitioned table on 3 and 12 nodes, and the longest write while a node joins
     Changes,
+    /// A cache, sessions and a queue beside joins over 2 GiB on disk. Takes a quarter of an hour, and runs only on request
+    Shared,
     /// Cached fetches from a slow HTTP service, compared with moka
     Fetch,
     /// Joins of 100,000 with 10,000 records, compared with QLC over Mnesia
@@ -110,7 +112,7 @@ impl Bench {
 impl Options {
     /// Whether `bench` is to be measured.
     pub(crate) fn wants(&self, bench: Bench) -> bool {
-        self.only.is_empty() || self.only.contains(&bench)
+        self.only.is_empty() && bench != Bench::Shared || self.only.contains(&bench)
     }
 
     /// Whether the real program with this name is to be measured.
