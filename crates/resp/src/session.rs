@@ -300,8 +300,8 @@ impl Session {
     pub(crate) fn execute_found(&mut self, found: Found, args: Args<'_>) -> Execution {
         if self.reply_mode.is_muted() {
             self.execute_muted(found, args)
-        } else if self.has_no_loop() {
-            self.perform_without_loop(found, args)
+        } else if self.listening.tracking.as_ref().is_some_and(|tracking| tracking.options.no_loop) {
+            no_loop::perform(self, found, args)
         } else {
             self.perform(found, args)
         }

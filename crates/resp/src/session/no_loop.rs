@@ -45,41 +45,38 @@ impl Proof {
     }
 }
 
-impl Session {
-    pub(super) fn has_no_loop(&self) -> bool {
-        self.listening.tracking.as_ref().is_some_and(|tracking| tracking.options.no_loop)
+/// Runs a command for a client with `NOLOOP`.
+#[cold]
+pub(super) fn perform(session: &mut Session, found: Found, args: Args<'_>) -> Execution {
+    let Some((mut write, proof, keys)) =
+        found.and_then(|(_, command)| begin_own_write(session, command, args))
+    else {
+        return session.perform(found, args);
+    };
+    let mut finish = move |answer: Answer| {
+        write.mark(proof.is_given(&answer, keys));
+        answer
+    };
+    match session.perform(found, args) {
+        Execution::Done(answer) => Execution::Done(finish(answer)),
+        Execution::Later(reply) => Execution::Later(Box::pin(async move { finish(reply.await) })),
+        Execution::Waiting(reply) => Execution::Waiting(Box::pin(async move { finish(reply.await) })),
+        behind @ Execution::Behind(_) => behind,
     }
+}
 
-    /// Runs a command for a client with `NOLOOP`.
-    #[cold]
-    pub(super) fn perform_without_loop(&mut self, found: Found, args: Args<'_>) -> Execution {
-        let Some((mut write, proof, keys)) =
-            found.and_then(|(_, command)| self.begin_own_write(command, args))
-        else {
-            return self.perform(found, args);
-        };
-        let mut finish = move |answer: Answer| {
-            write.mark(proof.is_given(&answer, keys));
-            answer
-        };
-        match self.perform(found, args) {
-            Execution::Done(answer) => Execution::Done(finish(answer)),
-            Execution::Later(reply) => Execution::Later(Box::pin(async move { finish(reply.await) })),
-            Execution::Waiting(reply) => Execution::Waiting(Box::pin(async move { finish(reply.await) })),
-            behind @ Execution::Behind(_) => behind,
-        }
+fn begin_own_write(session: &Session, command: &Command, args: Args<'_>) -> Option<(OwnWrite, Proof, usize)> {
+    let proof = Proof::of(command, args).filter(|_| session.queue.is_none() && command.takes(args.len()))?;
+    let table = session.host.catalog.get(&format!("db{}", session.number)).ok()?;
+    // Another replica of an eventual table may report two writes as one change.
+    if table.is_remote() && table.schema().is_eventual() {
+        return None;
     }
-
-    fn begin_own_write(&self, command: &Command, args: Args<'_>) -> Option<(OwnWrite, Proof, usize)> {
-        let proof = Proof::of(command, args).filter(|_| self.queue.is_none() && command.takes(args.len()))?;
-        let table = self.host.catalog.get(&format!("db{}", self.number)).ok()?;
-        // Another replica of an eventual table may report two writes as one change.
-        if table.is_remote() && table.schema().is_eventual() {
-            return None;
-        }
-        let keys: BTreeSet<Box<[u8]>> =
-            command.key_indexes(args).map(|index| arg(args, index).into()).collect();
-        let count = keys.len();
-        Some((OwnWrite::begin(&self.host, self.id(), self.number, keys.into_iter().collect())?, proof, count))
-    }
+    let keys: BTreeSet<Box<[u8]>> = command.key_indexes(args).map(|index| arg(args, index).into()).collect();
+    let count = keys.len();
+    Some((
+        OwnWrite::begin(&session.host, session.id(), session.number, keys.into_iter().collect())?,
+        proof,
+        count,
+    ))
 }

@@ -117,6 +117,12 @@ impl Store {
         is_shared
     }
 
+    /// Sets the bytes that are left under the memory limit, for all stores of the catalog. Writes to the replicas that
+    /// have [victims](Self::set_victims) count against them. A leader keeps a further `margin` free.
+    pub fn set_room(&self, room: i64, margin: i64) {
+        self.counters.memory.set_room(room, margin);
+    }
+
     fn track(&self, copy: &TableReplica, limit: Option<Limit>, age: u32) {
         if *copy.bounds.ranked.lock() == limit && copy.is_bounded() == limit.is_some() {
             return;
@@ -136,6 +142,13 @@ impl Store {
 }
 
 impl TableReplica {
+    /// The bytes that the node must evict, or 0 if the memory limit does not evict from this replica.
+    #[must_use]
+    #[inline]
+    pub fn node_excess(&self, keeps_margin: bool) -> u64 {
+        self.bounds.shared_totals().map_or(0, |totals| totals.excess(keeps_margin))
+    }
+
     /// Exchanges the totals of two replicas whose shards are locked and have been swapped.
     pub(crate) fn swap_totals(&self, other: &Self) {
         for (own, others) in [(&self.entries, &other.entries), (&self.bytes, &other.bytes)] {

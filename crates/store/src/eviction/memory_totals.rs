@@ -3,8 +3,6 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use super::stamped_queues::Queue;
-use crate::copy::TableReplica;
-use crate::store::Store;
 
 /// The small queues hold one in this many rows.
 const SMALL_SHARE: i64 = 10;
@@ -37,6 +35,17 @@ impl MemoryTotals {
         self.room.fetch_sub(bytes, Ordering::Relaxed);
     }
 
+    pub(super) fn set_room(&self, room: i64, margin: i64) {
+        self.room.store(room, Ordering::Relaxed);
+        self.margin.store(margin, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn excess(&self, keeps_margin: bool) -> u64 {
+        let margin = if keeps_margin { self.margin.load(Ordering::Relaxed) } else { 0 };
+        u64::try_from(margin.saturating_sub(self.room.load(Ordering::Relaxed))).unwrap_or(0)
+    }
+
     pub(super) fn clock(&self, queue: Queue) -> u64 {
         self.clocks[queue as usize].load(Ordering::Relaxed)
     }
@@ -49,25 +58,5 @@ impl MemoryTotals {
         } else {
             [Queue::Main, Queue::Small]
         }
-    }
-}
-
-impl Store {
-    /// Sets the bytes that are left under the memory limit, for all stores of the catalog. Writes to the replicas that
-    /// have [victims](Self::set_victims) count against them. A leader keeps a further `margin` free.
-    pub fn set_room(&self, room: i64, margin: i64) {
-        self.counters.memory.room.store(room, Ordering::Relaxed);
-        self.counters.memory.margin.store(margin, Ordering::Relaxed);
-    }
-}
-
-impl TableReplica {
-    /// The bytes that the node must evict, or 0 if the memory limit does not evict from this replica.
-    #[must_use]
-    #[inline]
-    pub fn node_excess(&self, keeps_margin: bool) -> u64 {
-        let Some(totals) = self.bounds.shared_totals() else { return 0 };
-        let margin = if keeps_margin { totals.margin.load(Ordering::Relaxed) } else { 0 };
-        u64::try_from(margin.saturating_sub(totals.room.load(Ordering::Relaxed))).unwrap_or(0)
     }
 }

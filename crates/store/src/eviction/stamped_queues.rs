@@ -57,13 +57,22 @@ impl StampedQueues {
 
     pub(super) fn push(&mut self, queue: Queue, hash: u64, row: &Row) {
         let stamp = self.totals.clocks[queue as usize].fetch_add(1, Ordering::Relaxed) as u32;
-        self.queues[queue as usize].push_back(Entry { hash, stamp, version: row.version() as u32 });
+        self.with_room(queue).push_back(Entry { hash, stamp, version: row.version() as u32 });
     }
 
     /// Queues a row as if `age` rows had been written since.
     pub(crate) fn push_old(&mut self, hash: u64, row: &Row, age: u32) {
         let stamp = (self.totals.clock(Queue::Small) as u32).wrapping_sub(age.max(1));
-        self.queues[Queue::Small as usize].push_front(Entry { hash, stamp, version: row.version() as u32 });
+        self.with_room(Queue::Small).push_front(Entry { hash, stamp, version: row.version() as u32 });
+    }
+
+    /// Grows a full queue by a quarter. A ring buffer touches all its memory, so doubling would waste much of it.
+    fn with_room(&mut self, queue: Queue) -> &mut VecDeque<Entry> {
+        let entries = &mut self.queues[queue as usize];
+        if entries.len() == entries.capacity() {
+            entries.reserve_exact(entries.len() / 4 + 4);
+        }
+        entries
     }
 
     /// The stamp of the first entry or, if there is none, the lowest stamp that the next one can have.
@@ -84,8 +93,8 @@ impl StampedQueues {
         let entries = &mut self.queues[queue as usize];
         let Entry { hash, version, .. } = entries.pop_front()?;
         // The small queue has held all rows while the cache was filling.
-        if entries.capacity() > 4 * entries.len() + SLACK {
-            entries.shrink_to(2 * entries.len());
+        if entries.capacity() > 2 * entries.len() + SLACK {
+            entries.shrink_to(entries.len() + entries.len() / 4);
         }
         let verdict = match find(hash).filter(|row| !self.needs_expiry || row.expires_at().is_some()) {
             None => Verdict::Gone(hash),

@@ -25,6 +25,21 @@ struct State {
 }
 
 impl Evictor {
+    /// The bytes that the node must evict after a write to this table. A leader starts earlier, so that followers with
+    /// the same limit rarely choose victims too.
+    #[inline]
+    pub(crate) fn excess(table: &LocalTable) -> u64 {
+        match table.copy().node_excess(true) {
+            excess if excess == 0 || !table.answers_at_once() && table.replica().deletes_expired() => excess,
+            _ => table.copy().node_excess(false),
+        }
+    }
+
+    /// Whether removals take effect now. They do not if the table is fenced or has no quorum.
+    pub(crate) fn can_evict_from(table: &LocalTable) -> bool {
+        !table.copy().is_write_locked() && !table.stored.removals.are_stalled(table.store().monotonic_ms())
+    }
+
     /// Sets the tables to evict from.
     pub(crate) fn set_tables(&self, tables: Vec<LocalRef<'static>>, victims: Victims) {
         let mut state = self.0.lock();
@@ -41,8 +56,17 @@ impl Evictor {
     pub(crate) fn evict(&self, trigger: &LocalTable) -> bool {
         let mut chosen = Chosen::new();
         let has_more = self.0.lock().choose(trigger, &mut chosen).unwrap_or(true);
-        let removed: usize = chosen.values().map(|(table, rows)| table.remove_victims(rows)).sum();
+        let removed: usize = chosen.values().map(|(table, rows)| remove(table, rows)).sum();
         has_more && (removed > 0 || chosen.is_empty())
+    }
+}
+
+/// Returns how many of the rows were removed, or proposed for removal.
+fn remove(table: &LocalTable, rows: &[Row]) -> usize {
+    if table.replica().answers_at_once() {
+        rows.iter().filter(|row| table.evict_now(row)).count()
+    } else {
+        table.stored.removals.propose_victims(table, rows)
     }
 }
 
@@ -54,11 +78,11 @@ impl State {
     fn choose(&mut self, trigger: &LocalTable, chosen: &mut Chosen) -> Result<bool, Busy> {
         let (Self { tables, ranking, proposing }, mut pending) = (self, Some(0));
         proposing.retain(|at| {
-            let bytes = tables[*at].pending_removal_bytes();
+            let bytes = tables[*at].stored.removals.pending_bytes(&tables[*at]);
             pending = pending.zip(bytes).map(|(sum, bytes)| sum + bytes);
             bytes != Some(0)
         });
-        let mut excess = trigger.node_excess().saturating_sub(pending.ok_or(Busy)?);
+        let mut excess = Evictor::excess(trigger).saturating_sub(pending.ok_or(Busy)?);
         for _ in 0..BATCH_ROWS {
             let Some((at, row)) = (if excess > 0 { ranking.victim()? } else { None }) else {
                 return Ok(false);

@@ -14,7 +14,7 @@ use mnemon_store::op::FieldExpiryStep;
 use mnemon_store::{Applied, Cause, Commit, CommitResult, Op, Outcome, Row, StoreError, TableOp};
 use parking_lot::Mutex;
 
-use super::LocalTable;
+use super::{Evictor, LocalTable};
 
 /// Maximum number of rows that one eviction pass removes from a local table.
 const EVICTION_BATCH: usize = 16;
@@ -66,26 +66,48 @@ impl Removal {
     }
 }
 
+impl Removals {
+    /// Proposes the eviction of rows of this table, and returns how many. The others are returned to the policy.
+    pub(super) fn propose_victims(&self, table: &LocalTable, rows: &[Row]) -> usize {
+        let mut removals = self.0.lock();
+        let has_room = removals.len() < MAX_PENDING_REMOVALS;
+        let (victims, kept): (Vec<_>, Vec<_>) =
+            rows.iter().cloned().partition(|row| has_room && !table.is_locked(row));
+        if !victims.is_empty() {
+            removals.push_back(table.propose_removal(&victims, Cause::Evicted, table.store().now_ms()));
+        }
+        drop(removals);
+        kept.iter().for_each(|row| table.copy().keep(row.key()));
+        victims.len()
+    }
+
+    /// The bytes of the rows whose removal is not yet answered, unless finding out would block.
+    pub(super) fn pending_bytes(&self, table: &LocalTable) -> Option<u64> {
+        let mut removals = self.0.try_lock()?;
+        if !table.copy().is_held() {
+            table.settle_removals(&mut removals);
+        }
+        Some(removals.iter().map(|removal| removal.bytes).sum())
+    }
+
+    pub(super) fn are_stalled(&self, monotonic_ms: u64) -> bool {
+        let is_overdue = |first: &Removal| monotonic_ms.saturating_sub(first.since_ms) > STALLED_MS;
+        self.0
+            .try_lock()
+            .is_some_and(|all| all.len() >= MAX_PENDING_REMOVALS || all.front().is_some_and(is_overdue))
+    }
+}
+
 impl LocalTable {
     /// Evicts rows while the table is over its bounds, or the node is over its memory limit.
     #[inline]
     pub(crate) fn evict_if_over_limit(&self, near: Option<&[u8]>) {
         if self.copy().is_over_bounds() {
             self.evict(near.unwrap_or_default());
-        } else if self.node_excess() > 0
+        } else if Evictor::excess(self) > 0
             && let Some(evictor) = self.evictor.upgrade()
         {
             evictor.evict(self);
-        }
-    }
-
-    /// The bytes that the node must evict after a write to this table. A leader starts earlier, so that followers with
-    /// the same limit rarely choose victims too.
-    #[inline]
-    pub(crate) fn node_excess(&self) -> u64 {
-        match self.copy().node_excess(true) {
-            excess if excess == 0 || !self.answers_at_once() && self.replica().deletes_expired() => excess,
-            _ => self.copy().node_excess(false),
         }
     }
 
@@ -107,7 +129,7 @@ impl LocalTable {
     }
 
     /// Returns whether the row was removed.
-    fn evict_now(&self, row: &Row) -> bool {
+    pub(super) fn evict_now(&self, row: &Row) -> bool {
         let answer =
             self.replica().commit_one(self.copy(), self.store().now_ms(), &delete(row, Cause::Evicted));
         let is_removed = matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_)))))));
@@ -118,43 +140,6 @@ impl LocalTable {
             self.copy().keep(row.key());
         }
         is_removed
-    }
-
-    /// Evicts rows that the node's memory limit has chosen. Returns how many were removed or proposed for removal.
-    pub(super) fn remove_victims(&self, rows: &[Row]) -> usize {
-        if self.replica().answers_at_once() {
-            return rows.iter().filter(|row| self.evict_now(row)).count();
-        }
-        let mut removals = self.stored.removals.0.lock();
-        let has_room = removals.len() < MAX_PENDING_REMOVALS;
-        let (victims, kept): (Vec<_>, Vec<_>) =
-            rows.iter().cloned().partition(|row| has_room && !self.is_locked(row));
-        if !victims.is_empty() {
-            removals.push_back(self.propose_removal(&victims, Cause::Evicted, self.store().now_ms()));
-        }
-        drop(removals);
-        kept.iter().for_each(|row| self.copy().keep(row.key()));
-        victims.len()
-    }
-
-    /// The bytes of the rows whose removal is proposed and not yet answered, unless finding out would block.
-    pub(super) fn pending_removal_bytes(&self) -> Option<u64> {
-        let mut removals = self.stored.removals.0.try_lock()?;
-        if !self.copy().is_held() {
-            self.settle_removals(&mut removals);
-        }
-        Some(removals.iter().map(|removal| removal.bytes).sum())
-    }
-
-    /// Whether removals cannot be applied now, for example because the table is fenced or has no quorum.
-    pub(crate) fn cannot_remove(&self) -> bool {
-        let is_stalled = |removals: &VecDeque<Removal>| {
-            let is_overdue =
-                |first: &Removal| self.store().monotonic_ms().saturating_sub(first.since_ms) > STALLED_MS;
-            removals.len() >= MAX_PENDING_REMOVALS || removals.front().is_some_and(is_overdue)
-        };
-        self.copy().is_write_locked()
-            || self.stored.removals.0.try_lock().is_some_and(|removals| is_stalled(&removals))
     }
 
     /// Milliseconds until rows may need deleting, assuming no further writes. 0 means now, or as soon as the

@@ -87,24 +87,6 @@ impl LocalTable {
         Ok(Reply::Session { id, reply: Box::new(Reply::of_count(clock)) })
     }
 
-    /// Opens a stream of the rows that match, and replies with its first page.
-    pub(crate) async fn open_search(&self, query: &Query) -> Result<Reply, TableError> {
-        let shape = self.shape();
-        self.read_barrier().await?;
-        let snapshot = self.settled_snapshot(SNAPSHOT_TTL_MS).await?;
-        let mut sender =
-            Sender::new(Source::Search(snapshot, Box::new(MatchingRows::new(self, query.clone())?)));
-        let (bytes, ends_round) = sender.take_page(self)?;
-        if self.shape() != shape {
-            return Err(TableError::Transforming(self.name()));
-        }
-        let page = Reply::Rows { bytes, ends_round };
-        if ends_round {
-            return Ok(page);
-        }
-        Ok(Reply::Session { id: self.open_session(Mutex::new(sender), IDLE_LIMIT)?, reply: Box::new(page) })
-    }
-
     /// Returns the next page of a stream, or the previous one again.
     pub(crate) async fn page_of_stream(&self, session: u64, page: u32) -> Result<Reply, TableError> {
         let Some(sender) = self.session::<Mutex<Sender>>(session) else { return Ok(Reply::NoSession) };
@@ -139,6 +121,24 @@ impl Sender {
             last_page,
             has_ended_round: false,
         }
+    }
+
+    /// Opens a stream of the rows that match, and replies with its first page.
+    pub(crate) async fn open_search(table: &LocalTable, query: &Query) -> Result<Reply, TableError> {
+        let shape = table.shape();
+        table.read_barrier().await?;
+        let snapshot = table.settled_snapshot(SNAPSHOT_TTL_MS).await?;
+        let mut sender =
+            Self::new(Source::Search(snapshot, Box::new(MatchingRows::new(table, query.clone())?)));
+        let (bytes, ends_round) = sender.take_page(table)?;
+        if table.shape() != shape {
+            return Err(TableError::Transforming(table.name()));
+        }
+        let page = Reply::Rows { bytes, ends_round };
+        if ends_round {
+            return Ok(page);
+        }
+        Ok(Reply::Session { id: table.open_session(Mutex::new(sender), IDLE_LIMIT)?, reply: Box::new(page) })
     }
 
     pub(crate) fn of_snapshot(snapshot: Arc<Snapshot>) -> Self {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::Maintenance;
 use crate::directory::DATABASE_NAMES;
-use crate::local::{EXPIRY_PASS_MS, LocalRef, LocalTable};
+use crate::local::{EXPIRY_PASS_MS, Evictor, LocalRef, LocalTable};
 
 /// A leader keeps this fraction of the evictable bytes free.
 const LEADER_MARGIN_DIVISOR: u64 = 32;
@@ -77,7 +77,7 @@ impl Maintenance {
     /// Applies the current limit, and evicts for at most about 100 ms.
     pub(super) fn enforce_memory_limit(&self) {
         let tables = self.measure_room();
-        let Some(trigger) = tables.iter().max_by_key(|table| table.node_excess()) else { return };
+        let Some(trigger) = tables.iter().max_by_key(|table| Evictor::excess(table)) else { return };
         let until_ms = self.store().monotonic_ms().saturating_add(EXPIRY_PASS_MS);
         for _ in 0..PASS_BATCHES {
             if !self.local.evictor.evict(trigger) || self.store().monotonic_ms() >= until_ms {
@@ -140,7 +140,7 @@ fn rank(mut replicas: Vec<LocalRef<'static>>, victims: Victims) -> Vec<LocalRef<
     let age = (replicas.iter().map(evictable).sum::<usize>() / BYTES_PER_AGE).min(MAX_AGE) as u32;
     replicas.retain(|table| {
         // Victims that stay would keep all others from being chosen.
-        let victims = (!table.cannot_remove()).then_some(victims);
+        let victims = Evictor::can_evict_from(table).then_some(victims);
         table.store().set_victims(table.copy(), victims, age) && victims.is_some()
     });
     replicas

@@ -13,6 +13,7 @@ use crate::error::TableError;
 use crate::local::view::{CurrentView, SnapshotView, View};
 use crate::local::{LocalTable, reading};
 use crate::operations::READ_DEADLINE_MS;
+use crate::router::row_stream::Sender;
 use crate::schema::partition_of;
 use crate::search_limit::limit_searches;
 use crate::selection;
@@ -139,7 +140,7 @@ impl LocalTable {
                 Box::pin(self.catalog()?.admin().fence_rows(self, *fence, *purpose)).await
             }
             Request::OpenStream { is_live } => self.open_stream(*is_live).await,
-            Request::OpenSearch(query) => self.open_search(query).await,
+            Request::OpenSearch(query) => Sender::open_search(self, query).await,
             Request::Page { session, page } => self.page_of_stream(*session, *page).await,
             Request::Subscribe { is_detailed } => self.open_subscription(*is_detailed).await,
             Request::Events { session, batch } => self.next_events(*session, *batch).await,
