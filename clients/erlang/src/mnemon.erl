@@ -2,7 +2,7 @@
 %% function with the same name in mnesia. docs/erlang-module.md lists the differences.
 -module(mnemon).
 
--export([start/0, start/1, stop/0, create_schema/1, system_info/1]).
+-export([start/0, start/1, stop/0, create_schema/1, delete_schema/1, system_info/1]).
 -export([transaction/1, transaction/2, transaction/3, sync_transaction/1, sync_transaction/2,
          sync_transaction/3, async_dirty/1, async_dirty/2, sync_dirty/1, sync_dirty/2, ets/1, ets/2,
          activity/2, activity/3, activity/4, abort/1, is_transaction/0, lock/2, read_lock_table/1,
@@ -55,6 +55,9 @@ stop() ->
 %% Mnemon nodes create their own schema.
 -spec create_schema([node()]) -> ok | {error, term()}.
 create_schema(_Nodes) -> ok.
+
+-spec delete_schema([node()]) -> ok | {error, term()}.
+delete_schema(Nodes) -> mnemon_schema:delete(Nodes).
 
 -spec system_info(atom()) -> term().
 system_info(Item) -> mnemon_cluster:info(Item).

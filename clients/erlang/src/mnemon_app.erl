@@ -3,7 +3,9 @@
 -behaviour(application).
 -behaviour(supervisor).
 
--export([start/2, stop/1, init/1, is_running/0, check_running/0]).
+-export([start/2, stop/1, init/1, is_running/0, check_running/0, running_on/1]).
+
+-define(ASK_MS, 2000).
 
 -spec start(application:start_type(), term()) -> {ok, pid()}.
 start(_Type, _Args) -> {ok, _} = supervisor:start_link({local, ?MODULE}, ?MODULE, []).
@@ -21,3 +23,9 @@ is_running() -> whereis(?MODULE) =/= undefined.
 
 -spec check_running() -> true.
 check_running() -> is_running() orelse mnemon:abort({node_not_running, node()}).
+
+%% Those of the nodes on which this application runs.
+-spec running_on([node()]) -> [node()].
+running_on(Nodes) ->
+    Replies = erpc:multicall(Nodes, ?MODULE, is_running, [], ?ASK_MS),
+    [Node || {Node, {ok, true}} <- lists:zip(Nodes, Replies)].

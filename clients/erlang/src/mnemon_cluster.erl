@@ -1,16 +1,17 @@
 %% The cluster's members, and the mapping between their Erlang names and their Mnemon names.
 -module(mnemon_cluster).
 
--export([info/1, is_standalone/0, resolve/1, to_member/1, to_node/1]).
+-export([info/1, members/1, candidates/0, is_member/1, is_standalone/0, to_member/1, to_node/1]).
 
 -spec info(atom()) -> term().
 info(is_running) ->
     case mnemon_app:is_running() of true -> yes; false -> no end;
-info(db_nodes) -> members(nodes);
-info(running_db_nodes) -> members(running);
+info(db_nodes) -> members(nodes) ++ mnemon_holders:all();
+info(running_db_nodes) -> members(running) ++ mnemon_app:running_on(mnemon_holders:all());
 info(extra_db_nodes) -> mnemon_rpc:configured();
-info(tables) -> [schema | ask(tables)];
-info(local_tables) -> info(tables);
+info(tables) -> [schema | mnemon_rpc:value(schema, mnemon_rpc:call(read, tables))];
+info(local_tables) ->
+    [schema | [Tab || #{name := Tab} = Def <- mnemon_table:available(), is_local(Def)]];
 info(subscribers) -> mnemon_events:subscribers(system);
 info(use_dir) -> false;
 info(all) ->
@@ -18,18 +19,49 @@ info(all) ->
                                     subscribers, tables, use_dir]];
 info(Item) -> mnemon:abort({badarg, Item}).
 
--spec is_standalone() -> boolean().
-is_standalone() -> map_get(name, ask(system_info)) =:= nil.
+is_local(#{holders := Holders, has_members := HasMembers}) -> HasMembers orelse is_map_key(node(), Holders).
 
-%% The calling node stores no tables, so it stands for the first configured node.
--spec resolve(node()) -> node().
-resolve(Node) when Node =:= node() -> hd(mnemon_rpc:configured());
-resolve(Node) -> Node.
+%% All Mnemon nodes, or those that run.
+-spec members(nodes | running) -> [node()].
+members(Item) ->
+    case view() of
+        #{name := nil} -> [to_node(nil)];
+        #{nodes := All} when Item =:= nodes -> [to_node(Name) || Name <- All];
+        #{nodes := All, running := Seen} -> [to_node(Name) || Name <- All, lists:member(Name, Seen) orelse runs(Name)]
+    end.
+
+%% A node that is being cut off loses its peers one by one, so a member that it misses is asked directly.
+runs(Name) ->
+    Node = to_node(Name),
+    lists:member(Node, mnemon_rpc:configured()) andalso not mnemon_rpc:is_suspected(Node) andalso
+        mnemon_rpc:check(Node).
+
+%% The names of the members that run, in the order in which requests go to them, and those of the others.
+-spec candidates() -> {[binary() | nil], [binary()]}.
+candidates() ->
+    case view() of
+        #{name := nil} ->
+            {[nil], []};
+        #{nodes := All, running := Running} ->
+            Preferred = [to_member(Node) || Node <- mnemon_rpc:configured()],
+            {[Name || Name <- lists:uniq(Preferred ++ Running), lists:member(Name, Running)], All -- Running}
+    end.
+
+%% Whether this is a Mnemon node. Any other node is an application node.
+-spec is_member(node()) -> boolean().
+is_member(Node) when Node =:= node() ->
+    false;
+is_member(Node) ->
+    lists:member(Node, mnemon_rpc:configured()) orelse
+        lists:member(to_member(Node), map_get(nodes, view())) andalso mnemon_app:running_on([Node]) =:= []
+        andalso not lists:member(Node, mnemon_holders:all()).
+
+-spec is_standalone() -> boolean().
+is_standalone() -> map_get(name, view()) =:= nil.
 
 %% Asks the node for its name. If it is unreachable, assumes the part before the `@'.
 -spec to_member(node()) -> binary().
-to_member(Given) ->
-    Node = resolve(Given),
+to_member(Node) ->
     case mnemon_app:is_running() andalso ets:lookup(mnemon_cache, {member, Node}) of
         [{_, Name}] -> Name;
         _ -> fetch_name(Node, string:split(atom_to_binary(Node), "@"))
@@ -38,7 +70,7 @@ to_member(Given) ->
 %% A member that is not configured keeps its Mnemon name. A node without a cluster has the name `nil'.
 -spec to_node(binary() | nil) -> node().
 to_node(nil) ->
-    resolve(node());
+    hd(mnemon_rpc:configured());
 to_node(Name) ->
     case lists:search(fun(Node) -> to_member(Node) =:= Name end, mnemon_rpc:configured()) of
         {value, Node} -> Node;
@@ -58,10 +90,18 @@ fetch_name(Node, [Short | _]) ->
             Short
     end.
 
-members(Item) ->
-    case ask(system_info) of
-        #{name := nil} -> [to_node(nil)];
-        #{Item := Names} -> [to_node(Name) || Name <- Names]
-    end.
+%% The cluster as one of its nodes sees it. A node that is cut off takes all others for stopped, so its view is used
+%% only if no node reaches a majority.
+view() ->
+    Nodes = mnemon_rpc:configured(),
+    {Node, Reply} = mnemon_rpc:call(Nodes, read, system_info),
+    first_majority(Node, mnemon_rpc:value(schema, Reply), lists:delete(Node, Nodes)).
 
-ask(Request) -> mnemon_rpc:value(schema, mnemon_rpc:call(read, Request)).
+first_majority(Node, View, Others) ->
+    case mnemon_rpc:has_majority(View) orelse Others =:= [] orelse mnemon_rpc:call(Others, read, system_info) of
+        {Next, {ok, Other}} ->
+            mnemon_rpc:suspect(Node),
+            first_majority(Next, Other, lists:delete(Next, Others));
+        _ ->
+            View
+    end.

@@ -12,7 +12,7 @@
 open(activity, _Pid) ->
     fun() -> timer:sleep(infinity) end;
 open(system, Pid) ->
-    Running = mnemon_cluster:info(running_db_nodes),
+    Running = mnemon_cluster:members(running),
     fun() -> watch_nodes(Pid, Running) end;
 open({table, Tab, Detail}, Pid) ->
     Def = mnemon_table:fetch(Tab),
@@ -21,7 +21,7 @@ open({table, Tab, Detail}, Pid) ->
 
 watch_nodes(Pid, Before) ->
     timer:sleep(?PAUSE_MS),
-    Now = try mnemon_cluster:info(running_db_nodes) catch exit:{aborted, _} -> [] end,
+    Now = try mnemon_cluster:members(running) catch exit:{aborted, _} -> [] end,
     _ = [Pid ! {mnesia_system_event, {mnesia_down, Node}} || Node <- Before -- Now],
     _ = [Pid ! {mnesia_system_event, {mnesia_up, Node}} || Node <- Now -- Before],
     is_process_alive(Pid) andalso watch_nodes(Pid, Now).

@@ -13,9 +13,10 @@ translate(Tab, Options) ->
     Defaults = #{attributes => [key, val], index => [], record_name => Tab, user_properties => []},
     Def = maps:merge(Defaults, maps:from_list(Options)),
     #{index := Indexed, user_properties := Properties} = Def,
-    maps:merge(maps:with([attributes | ?FORWARDED], Def), (copies(Tab, Def))#{
+    {Placement, Holders} = copies(Tab, Def),
+    maps:merge(maps:with([attributes | ?FORWARDED], Def), Placement#{
         index => [index(Tab, Def, Attribute) || Attribute <- Indexed],
-        annotation => mnemon_table:annotation(Def#{user_properties := lists:sort(Properties)})
+        annotation => mnemon_table:annotation(maps:merge(Def#{user_properties := lists:sort(Properties)}, Holders))
     }).
 
 -spec storage(term()) -> ram | disc | disc_only.
@@ -57,18 +58,27 @@ index(Tab, #{attributes := Attributes} = Def, Attribute) ->
     Pos > 2 andalso Pos =< length(Attributes) + 1 orelse mnemon:abort({bad_type, Tab, {index, [Pos]}}),
     mnemon_table:attribute(Def, Pos).
 
+%% Returns the options for the node, and the fields of the annotation that describe the holders.
 copies(Tab, Def) ->
     case [{Type, Node} || Type <- ?TYPES, Node <- maps:get(Type, Def, [])] of
-        [] when is_map_key(copies, Def); is_map_key(storage, Def) -> #{};
+        [] when is_map_key(copies, Def); is_map_key(storage, Def) -> {#{}, #{}};
         [] -> placement(Tab, [{ram_copies, node()}]);
+        Copies when is_map_key(copies, Def) ->
+            {Options, Holders} = placement(Tab, Copies),
+            {Options, Holders#{has_members := true}};
         Copies -> placement(Tab, Copies)
     end.
 
 placement(Tab, Copies) ->
-    Members = lists:uniq([{Type, mnemon_cluster:to_member(Node)} || {Type, Node} <- Copies]),
-    length(lists:ukeysort(2, Members)) =:= length(Members) orelse
+    {OnMembers, Held} = lists:partition(fun({_, Node}) -> mnemon_cluster:is_member(Node) end, lists:uniq(Copies)),
+    Named = lists:uniq([{mnemon_cluster:to_member(Node), storage(Type)} || {Type, Node} <- OnMembers]),
+    Holders = maps:from_list([{Node, Type} || {Type, Node} <- Held]),
+    length(lists:ukeysort(1, Named)) + map_size(Holders) =:= length(Named) + length(Held) orelse
         mnemon:abort({combine_error, Tab, [Node || {_, Node} <- Copies]}),
-    case mnemon_cluster:is_standalone() andalso Members of
-        [{Type, _}] -> #{storage => storage(Type)};
-        _ -> maps:groups_from_list(fun({Type, _}) -> Type end, fun({_, Name}) -> Name end, Members)
-    end.
+    Replicas = mnemon_holders:place(Tab, Holders, Named),
+    Types = #{ram => ram_copies, disc => disc_copies, disc_only => disc_only_copies},
+    Options = case mnemon_cluster:is_standalone() andalso Replicas of
+        [{_, Storage} | _] when length(Named) =< 1 -> #{storage => Storage};
+        _ -> maps:groups_from_list(fun({_, Own}) -> map_get(Own, Types) end, fun({Name, _}) -> Name end, Replicas)
+    end,
+    {Options, #{holders => Holders, has_members => Named =/= []}}.

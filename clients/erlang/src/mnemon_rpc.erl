@@ -1,11 +1,11 @@
 %% Sends each request to the first configured node that can serve it.
 %%
-%% A change that may have reached a node is never sent again. A node that fails to reply is tried
-%% last until a background probe reaches it.
+%% A change that may have reached a node is never sent again. A node that fails to reply, or has no
+%% quorum, is tried last until a background probe finds it in a majority.
 -module(mnemon_rpc).
 
 -export([configured/0, call/2, call/3, cast/2, value/2, new_id/0, suspect/1, is_suspected/1]).
--export([may_succeed_elsewhere/1]).
+-export([may_succeed_elsewhere/1, has_majority/1, is_usable/1, check/1, fail/2]).
 -export_type([reply/0]).
 
 -type kind() :: read | write | schema.
@@ -41,9 +41,12 @@ cast(Node, Request) ->
 -spec value(term(), reply()) -> term().
 value(_Tab, ok) -> ok;
 value(_Tab, {ok, Value}) -> Value;
-value(Tab, {error, {no_table, _}}) -> mnemon:abort({no_exists, Tab});
-value(Tab, {error, {no_quorum, _}}) -> mnemon:abort({no_majority, Tab});
-value(_Tab, {error, Reason}) -> mnemon:abort(Reason).
+value(Tab, {error, Reason}) -> fail(Tab, Reason).
+
+-spec fail(term(), {atom(), term()}) -> no_return().
+fail(Tab, {no_table, _}) -> mnemon:abort({no_exists, Tab});
+fail(Tab, {no_quorum, _}) -> mnemon:abort({no_majority, Tab});
+fail(_Tab, Reason) -> mnemon:abort(Reason).
 
 %% An ID for state that a node keeps between requests.
 -spec new_id() -> binary().
@@ -54,10 +57,18 @@ is_suspected(Node) -> whereis(probe_name(Node)) =/= undefined.
 
 call_first([Node | Others], Kind, Request) ->
     Reply = call_node(Node, Kind, Request, Others =/= []),
+    _ = Others =/= [] andalso lacks_quorum(Reply) andalso check(Node),
     case Others =/= [] andalso may_succeed_elsewhere(Reply) of
         true -> more_specific({Node, Reply}, call_first(Others, Kind, Request));
         false -> {Node, Reply}
     end.
+
+lacks_quorum({error, {no_quorum, _}}) -> true;
+lacks_quorum(_) -> false.
+
+%% Whether the node that has sent this reply to system_info reaches most members.
+-spec has_majority(map()) -> boolean().
+has_majority(#{name := Name, nodes := All, running := Running}) -> Name =:= nil orelse 2 * length(Running) > length(All).
 
 more_specific(Earlier, {_, {error, {node_not_running, _}}}) -> Earlier;
 more_specific(_Earlier, Later) -> Later.
@@ -115,6 +126,21 @@ suspect(Node) ->
 
 probe(Node) ->
     timer:sleep(?PROBE_MS),
-    not mnemon_app:is_running() orelse responds(Node) orelse probe(Node).
+    not mnemon_app:is_running() orelse is_usable(Node) orelse probe(Node).
+
+%% Like is_usable/1, and suspects a node that is not.
+-spec check(node()) -> boolean().
+check(Node) ->
+    IsUsable = is_usable(Node),
+    _ = IsUsable orelse suspect(Node),
+    IsUsable.
+
+%% Whether a Mnemon node replies and is in a majority.
+-spec is_usable(node()) -> boolean().
+is_usable(Node) ->
+    case rpc:call(Node, mnemon, system_info, [], ?PROBE_MS) of
+        {ok, View} -> has_majority(View);
+        Other -> element(1, Other) =/= badrpc
+    end.
 
 probe_name(Node) -> binary_to_atom(<<"mnemon_probe_", (atom_to_binary(Node))/binary>>).

@@ -1,16 +1,18 @@
 %% Table definitions. They are cached briefly, and fetched again before an operation is refused.
 %%
-%% On the wire a record starts with its table's name. The record name and the user properties are
-%% stored in the table's annotation, as a Base64-encoded map in the external term format.
+%% On the wire a record starts with its table's name. The record name, the user properties and the
+%% holders are stored in the table's annotation, as a Base64-encoded map in the external term format.
 -module(mnemon_table).
 
--export([lookup/1, require/3, fetch/1, forget/1, info/2, annotation/1]).
--export([position/2, attribute/2, fits/2, wild_pattern/1, to_wire/2, from_wire/2, key_id/2, copies/1]).
+-export([lookup/1, require/3, fetch/1, describe/1, all/0, available/0, forget/1, info/2, annotation/1]).
+-export([position/2, attribute/2, fits/2, wild_pattern/1, to_wire/2, from_wire/2, key_id/2]).
+-export([copies/1, replicas/1, storage_type/2]).
 -export_type([definition/0]).
 
 -type definition() :: #{atom() => term()}.
 
 -define(CACHE_MS, 1000).
+-define(ANNOTATED, [record_name, user_properties, holders, has_members, is_dropping]).
 
 -spec lookup(atom()) -> definition().
 lookup(Tab) ->
@@ -35,39 +37,63 @@ require(Tab, Test, Reason) ->
     end.
 
 -spec fetch(term()) -> definition().
-fetch(Tab) when is_atom(Tab) ->
+fetch(Tab) ->
     mnemon_app:check_running(),
+    Def = describe(Tab),
+    ets:insert(mnemon_cache, {{table, Tab}, erlang:monotonic_time(millisecond) + ?CACHE_MS, Def}),
+    Def.
+
+%% Like fetch/1, but also works while the application is stopped.
+-spec describe(term()) -> definition().
+describe(Tab) when is_atom(Tab) ->
     Info = mnemon_rpc:value(Tab, mnemon_rpc:call(read, {table_info, Tab})),
     #{attributes := Attributes, index := Indexed, annotation := Annotation} = Info,
     Defaults = Info#{
         name => Tab,
         record_name => Tab,
         user_properties => [],
+        holders => #{},
+        has_members => true,
+        is_dropping => false,
         arity => length(Attributes) + 1,
         index := [Pos || {Pos, Name} <- lists:enumerate([Tab | Attributes]), Pos > 2, lists:member(Name, Indexed)]
     },
-    Def = maps:merge(Defaults, annotated(Annotation)),
-    ets:insert(mnemon_cache, {{table, Tab}, erlang:monotonic_time(millisecond) + ?CACHE_MS, Def}),
-    Def;
-fetch(Tab) ->
+    maps:merge(Defaults, annotated(Annotation));
+describe(Tab) ->
     mnemon:abort({bad_type, Tab}).
+
+%% The definitions of all tables that this client may read.
+-spec all() -> [definition()].
+all() -> describe_all(fun({Reason, _}) -> Reason =:= no_exists orelse Reason =:= no_permission end).
+
+%% Like all/0, but skips tables that are loading or have no quorum.
+-spec available() -> [definition()].
+available() -> describe_all(fun(_) -> true end).
+
+describe_all(IsSkipped) ->
+    Describe = fun(Tab) ->
+        try [describe(Tab)] catch exit:{aborted, Reason} -> IsSkipped(Reason) orelse mnemon:abort(Reason), [] end
+    end,
+    lists:flatmap(Describe, mnemon_rpc:value(schema, mnemon_rpc:call(read, tables))).
 
 -spec forget(atom()) -> true.
 forget(Tab) -> ets:delete(mnemon_cache, {table, Tab}).
 
 -spec annotation(definition()) -> binary().
-annotation(Def) -> base64:encode(term_to_binary(maps:with([record_name, user_properties], Def))).
+annotation(Def) -> base64:encode(term_to_binary(maps:with(?ANNOTATED, Def))).
 
 %% Another program may have stored something else in the annotation.
 annotated(Text) ->
-    try maps:with([record_name, user_properties], binary_to_term(base64:decode(Text))) catch error:_ -> #{} end.
+    try maps:with(?ANNOTATED, binary_to_term(base64:decode(Text))) catch error:_ -> #{} end.
 
 -spec info(atom(), atom()) -> term().
 info(schema, Item) ->
-    Members = [{mnemon_cluster:to_member(Node), disc} || Node <- mnemon_cluster:info(db_nodes)],
+    Members = [{mnemon_cluster:to_member(Node), disc} || Node <- mnemon_cluster:members(nodes)],
+    Holders = maps:from_keys(mnemon_holders:all(), disc_copies),
     item(#{name => schema, record_name => schema, type => set, attributes => [table, cstruct], arity => 3,
            index => [], access_mode => read_write, load_order => 0, user_properties => [], memory_bytes => 0,
-           size => length(mnemon_cluster:info(tables)), replicas => Members}, Item);
+           size => length(mnemon_cluster:info(tables)), replicas => Members, holders => Holders,
+           has_members => true}, Item);
 info(Tab, Item) ->
     try fetch(Tab) of
         Def -> item(Def, Item)
@@ -85,12 +111,18 @@ item(Def, all) ->
 item(Def, Type) when Type =:= ram_copies; Type =:= disc_copies; Type =:= disc_only_copies ->
     [Node || {Node, Stored} <- copies(Def), Stored =:= Type];
 item(Def, all_nodes) -> [Node || {Node, _} <- copies(Def)];
-item(Def, active_replicas) ->
-    Running = mnemon_cluster:info(running_db_nodes),
+item(#{holders := Holders} = Def, active_replicas) ->
+    Running = mnemon_cluster:members(running) ++ mnemon_app:running_on(maps:keys(Holders)),
     [Node || {Node, _} <- copies(Def), lists:member(Node, Running)];
 item(Def, where_to_write) -> item(Def, active_replicas);
-item(Def, where_to_read) -> hd(item(Def, active_replicas) ++ [nowhere]);
-item(Def, storage_type) -> proplists:get_value(mnemon_cluster:resolve(node()), copies(Def), unknown);
+item(Def, where_to_read) ->
+    Running = mnemon_cluster:members(running),
+    case [Node || {Node, _} <- replicas(Def), lists:member(Node, Running)] of
+        [] -> nowhere;
+        [_ | _] when is_map_key(node(), map_get(holders, Def)) -> node();
+        [First | _] -> First
+    end;
+item(Def, storage_type) -> storage_type(Def, node());
 item(Def, wild_pattern) -> wild_pattern(Def);
 %% The node counts only the keys of a bag.
 item(#{name := Tab, type := bag}, size) -> mnemon_cursor:fold(dirty, fun(_, N) -> N + 1 end, 0, Tab, next);
@@ -102,8 +134,20 @@ item(_, Item) when Item =:= checkpoints; Item =:= frag_properties; Item =:= mast
 item(Def, Item) when is_map_key(Item, Def) -> map_get(Item, Def);
 item(#{name := Tab}, Item) -> mnemon:abort({no_exists, Tab, Item}).
 
+%% The copies that were asked for. Replicas that exist only for the holders are not among them.
 -spec copies(definition()) -> [{node(), mnemon:storage_type()}].
-copies(#{replicas := Replicas}) ->
+copies(#{holders := Holders, has_members := HasMembers} = Def) ->
+    maps:to_list(Holders) ++ [Replica || HasMembers, Replica <- replicas(Def)].
+
+%% The type of an application node's copy. If it has none, the first configured node stands in for it.
+-spec storage_type(definition(), node()) -> mnemon:storage_type() | unknown.
+storage_type(Def, Node) ->
+    Copies = copies(Def),
+    proplists:get_value(Node, Copies, proplists:get_value(hd(mnemon_rpc:configured()), Copies, unknown)).
+
+%% The Mnemon nodes that store the table.
+-spec replicas(definition()) -> [{node(), mnemon:storage_type()}].
+replicas(#{replicas := Replicas}) ->
     Types = #{ram => ram_copies, disc => disc_copies, disc_only => disc_only_copies},
     [{mnemon_cluster:to_node(Name), map_get(Storage, Types)} || {Name, Storage} <- Replicas].
 

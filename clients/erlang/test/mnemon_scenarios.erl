@@ -102,7 +102,8 @@ schema(Db, _Nodes) ->
         {del_table_index, s, b}, {change_table_load_order, s, 5}, {write_table_property, s, {q, 2}},
         {read_table_property, s, q}, {delete_table_property, s, p}, {read_table_property, s, p},
         {change_table_access_mode, s, read_only}, {change_table_access_mode, s, read_only},
-        {transaction, fun() -> Db:write(s, {r, 2, 2, 2}, write) end}
+        {transaction, fun() -> Db:write(s, {r, 2, 2, 2}, write) end}, {delete_table, s}, {del_table_copy, s, node()},
+        {transform_table, s, fun(Record) -> Record end, [k, a, b]}
     ] ++ Info ++ [{change_table_access_mode, s, read_write}, {delete_table, s}, {dirty_read, s, 1}]).
 
 transformations(Db, Nodes) ->
@@ -121,7 +122,7 @@ replicas(Db, [A, B, C] = Nodes) ->
         {Db:dirty_read(r, 1), [Numbers(Db:table_info(r, Type)) || Type <- [ram_copies, disc_copies]]}
     end,
     [Numbers(Db:system_info(Item)) || Item <- [db_nodes, running_db_nodes]] ++ [Change(Call) || Call <- [
-        {create_table, r, [{disc_copies, [node()]}]}, {dirty_write, {r, 1, 2}}, {add_table_copy, r, B, ram_copies},
+        {create_table, r, [{disc_copies, [A]}]}, {dirty_write, {r, 1, 2}}, {add_table_copy, r, B, ram_copies},
         {change_table_copy_type, r, B, disc_copies}, {move_table_copy, r, B, C}, {del_table_copy, r, A}
     ]].
 

@@ -16,7 +16,7 @@ main([Seed, Programs | Names]) ->
     Tests = [
         {example, fun() -> example(Peers, Nodes) end},
         {differential, fun() -> mnemon_differential:run(list_to_integer(Seed), list_to_integer(Programs), Nodes) end}
-        | mnemon_scenarios:tests(Peers, Nodes)
+        | mnemon_scenarios:tests(Peers, Nodes) ++ mnemon_joining:tests(Peers, Nodes)
     ],
     halt(length([Name || {Name, Test} <- Tests, not passes(Name, Test)])).
 

@@ -209,13 +209,18 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
         .ok_or_else(|| ErrorReply::request(format!("{what} must be a non-negative integer, not {term:.64?}")))
 }
 
-/// The equivalent of `mnesia:table_info`, as a map. The sizes cover the whole table.
+/// The equivalent of `mnesia:table_info`, as a map. It reflects all acknowledged schema changes, and the sizes cover the
+/// whole table.
 ///
 /// # Errors
-/// `NoTable` or `NoQuorum` for a remote or partitioned table.
+/// `NoTable`, `NoQuorum`.
 pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, TableError> {
     let table = catalog.open(name).await?;
+    table.caught_up().await?;
     let info = table.info_anywhere().await?;
+    if table.is_remote() {
+        catalog.admin().refresh_schema(name).await;
+    }
     let schema = table.schema();
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());

@@ -11,7 +11,8 @@ use crate::read::parse_name;
 use crate::tables::Tables;
 
 /// Replaces every record. Fails with `conflict`, and changes nothing, if the table has a record that is not in
-/// `pairs`. That reveals data, so it also requires read permission.
+/// `pairs`. That reveals data, so it also requires read permission. The same happens if `annotation` is `{Old, New}`, and
+/// the table's is not `Old`.
 pub(super) async fn run(
     tables: &Tables,
     table: &Term,
@@ -22,6 +23,13 @@ pub(super) async fn run(
     tables.writable_name(table)?;
     let source = Schema::clone(&tables.readable(table)?.schema());
     tables.check_memory()?;
+    let annotation = match annotation {
+        Term::Tuple(parts) if let [old, new] = &**parts => {
+            let is_unchanged = parse_name(old, "an annotation")? == source.annotation().unwrap_or_default();
+            is_unchanged.then_some(new).ok_or(TableError::Conflict)?
+        }
+        new => new,
+    };
     let builder = with_attributes(&source, super::attributes(attributes)?);
     let schema = builder.annotation(parse_name(annotation, "an annotation")?).build()?;
     let records = pairs.iter().map(parse_pair).collect::<Result<HashMap<_, _>, _>>()?;

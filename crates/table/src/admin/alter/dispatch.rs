@@ -46,7 +46,7 @@ impl Admin {
     }
 
     /// Updates the schema of a remote handle. If this fails, the handle's next request does so.
-    pub(in crate::admin) async fn refresh_schema(&self, name: &str) {
+    pub async fn refresh_schema(&self, name: &str) {
         if let Ok(table) = self.directory.get(name) {
             drop(table.ask(Request::Schema).await);
         }

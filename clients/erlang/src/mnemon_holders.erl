@@ -1,0 +1,151 @@
+%% The copies that application nodes have asked for. An application node that has one is a holder of the table.
+%%
+%% Holders store nothing. They are listed in the table's annotation, and the cluster keeps as many replicas as
+%% there are holders, on disk if any of them asked for that. `has_members' is true if the table was also placed
+%% on Mnemon nodes by name, or was created through another interface.
+%%
+%% Invariants: the replicas exist before a holder is listed, and no change of a holder removes a replica or
+%% moves it from disk to RAM. A table is marked with `is_dropping' before it is dropped, so that nothing joins
+%% it. Its last holders stay listed, and only their withdrawal can finish an interrupted drop.
+-module(mnemon_holders).
+
+-export([place/3, add/3, change_type/3, remove/2, add_members/1, check_replicas/2, withdraw/1, all/0]).
+
+-type holders() :: #{node() => mnemon:storage_type()}.
+-type replica() :: {binary() | nil, ram | disc | disc_only}.
+
+-define(ATTEMPTS, 50).
+-define(PAUSE_MS, 100).
+
+%% The replicas of a new table: the named ones, and those that its holders need.
+-spec place(atom(), holders(), [replica()]) -> [replica()].
+place(_Tab, Holders, Named) when map_size(Holders) =:= 0 ->
+    Named;
+place(Tab, Holders, Named) ->
+    lists:foreach(fun(Node) -> check_known(Tab, Node) end, maps:keys(Holders)),
+    Storage = storage(Holders),
+    [{Name, at_least(Storage, Own)} || {Name, Own} <- Named] ++
+        [{Name, Storage} || Name <- choose(map_size(Holders), Named)].
+
+-spec add(atom(), node(), mnemon:storage_type()) -> ok.
+add(Tab, Node, Type) ->
+    check_known(Tab, Node),
+    update(Tab, fun(#{holders := Holders} = Def) ->
+        is_map_key(Node, Holders) andalso mnemon:abort({already_exists, Tab, Node}),
+        provide(Def#{holders := Holders#{Node => Type}})
+    end).
+
+%% A node without a copy becomes a holder if it reads the replicas of Mnemon nodes as its own.
+-spec change_type(atom(), node(), mnemon:storage_type()) -> ok.
+change_type(Tab, Node, Type) ->
+    update(Tab, fun(#{holders := Holders} = Def) ->
+        case mnemon_table:storage_type(Def, Node) of
+            unknown -> mnemon:abort({badarg, Tab, unknown});
+            Type -> mnemon:abort({already_exists, Tab, Node, Type});
+            _ -> provide(Def#{holders := Holders#{Node => Type}})
+        end
+    end).
+
+%% Drops the table if this was its last holder.
+-spec remove(atom(), node()) -> ok.
+remove(Tab, Node) ->
+    update(Tab, fun(#{holders := Holders} = Def) ->
+        is_map_key(Node, Holders) orelse mnemon:abort({badarg, Tab, unknown}),
+        without([Node], Def)
+    end).
+
+%% Records that the table is placed on a Mnemon node by name, so that it outlasts its holders.
+-spec add_members(atom()) -> ok.
+add_members(Tab) -> update(Tab, fun(Def) -> (check_open(Def))#{has_members := true} end).
+
+%% Aborts unless these replicas would be enough for the table's holders.
+-spec check_replicas(mnemon_table:definition(), [replica()]) -> true.
+check_replicas(#{name := Tab, holders := Holders, replicas := Current}, Replicas) ->
+    Needs = fun(Types) -> length([Type || Type <- maps:values(Holders), lists:member(Type, Types)]) end,
+    Counts = fun(Of) -> {length(Of), length([Own || {_, Own} <- Of, Own =/= ram])} end,
+    {{All, OnDisk}, {AllBefore, OnDiskBefore}} = {Counts(Replicas), Counts(Current)},
+    All >= min(AllBefore, map_size(Holders)) andalso
+        OnDisk >= min(OnDiskBefore, Needs([disc_copies, disc_only_copies])) orelse
+        mnemon:abort({active, Tab, maps:keys(Holders)}).
+
+%% Removes these nodes from the holders of all tables.
+-spec withdraw([node()]) -> ok.
+withdraw(Nodes) ->
+    _ = [
+        try update(Tab, fun(Current) -> without(Nodes, Current) end) catch exit:{aborted, {no_exists, Tab}} -> ok end
+     || #{name := Tab, holders := Holders} <- mnemon_table:all(), maps:with(Nodes, Holders) =/= #{}
+    ],
+    ok.
+
+%% The holders of all tables that are available.
+-spec all() -> [node()].
+all() -> lists:usort([Node || #{holders := Holders} <- mnemon_table:available(), Node <- maps:keys(Holders)]).
+
+without(Nodes, #{name := Tab, holders := Holders, has_members := HasMembers} = Def) ->
+    case maps:without(Nodes, Holders) of
+        %% The table was recreated meanwhile.
+        Holders -> mnemon:abort({no_exists, Tab});
+        Left when map_size(Left) =:= 0, not HasMembers -> Def#{is_dropping := true};
+        Left -> Def#{holders := Left, is_dropping := false}
+    end.
+
+check_open(#{name := Tab, is_dropping := true}) -> mnemon:abort({no_exists, Tab});
+check_open(Def) -> Def.
+
+%% A misspelt or unconfigured Mnemon node must not become a holder.
+check_known(Tab, Node) ->
+    IsApplication = fun() -> net_adm:ping(Node) =:= pong andalso not mnemon_rpc:is_usable(Node) end,
+    Node =:= node() orelse IsApplication() orelse lists:member(Node, all()) orelse
+        mnemon:abort({not_active, Tab, Node}).
+
+%% Replaces the annotation if it is unchanged, and starts again if another client was faster.
+update(Tab, Change) -> update(Tab, Change, ?ATTEMPTS).
+
+update(Tab, Change, Attempts) ->
+    #{annotation := Old} = Def = mnemon_table:describe(Tab),
+    try
+        New = Change(Def),
+        _ = New =:= Def orelse request(Tab, {change_table_annotation, Tab, Old, mnemon_table:annotation(New)}),
+        _ = map_get(is_dropping, New) andalso request(Tab, {delete_table, Tab}),
+        ok
+    catch
+        throw:{refused, {Code, _} = Reason} ->
+            Layout = fun(Of) -> maps:with([annotation, replicas], Of) end,
+            IsRace = lists:member(Code, [conflict, transforming]) orelse Layout(mnemon_table:describe(Tab)) =/= Layout(Def),
+            IsRace andalso Attempts > 1 orelse mnemon_rpc:fail(Tab, Reason),
+            timer:sleep(erlang:phash2(make_ref(), 2 * ?PAUSE_MS)),
+            update(Tab, Change, Attempts - 1)
+    end.
+
+request(Tab, Request) ->
+    case mnemon_rpc:call(schema, Request) of
+        ok -> ok;
+        {error, {outcome_unknown, _} = Unknown} -> mnemon_rpc:fail(Tab, Unknown);
+        {error, Reason} -> throw({refused, Reason})
+    end.
+
+%% Gives the table the replicas that its holders need, and returns the definition.
+provide(#{name := Tab, holders := Holders, has_members := HasMembers, replicas := Replicas} = Def) ->
+    _ = check_open(Def),
+    Storage = storage(Holders),
+    Wanted = fun(Own) when HasMembers; Storage =:= ram -> at_least(Storage, Own); (_) -> Storage end,
+    _ = [request(Tab, {change_table_copy_type, Tab, Name, Wanted(Own)}) || {Name, Own} <- Replicas, Wanted(Own) =/= Own],
+    _ = [request(Tab, {add_table_copy, Tab, Name, Storage}) || Name <- choose(map_size(Holders), Replicas)],
+    Def.
+
+storage(Holders) ->
+    case lists:usort([mnemon_options:storage(Type) || Type <- maps:values(Holders)]) of
+        [Same] -> Same;
+        _ -> disc
+    end.
+
+at_least(Storage, ram) -> Storage;
+at_least(_Storage, Own) -> Own.
+
+%% The members that must get a replica for the table to have Count of them, or one on each member.
+choose(Count, Replicas) ->
+    {Running, Stopped} = mnemon_cluster:candidates(),
+    Taken = [Name || {Name, _} <- Replicas],
+    Chosen = lists:sublist((Running ++ Stopped) -- Taken, max(0, Count - length(Taken))),
+    _ = [mnemon:abort({not_active, schema, mnemon_cluster:to_node(Name)}) || Name <- Chosen -- Running],
+    Chosen.

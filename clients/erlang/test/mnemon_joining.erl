@@ -1,0 +1,72 @@
+%% Three application nodes that join and leave tables. These tests stop the client, so they run last.
+-module(mnemon_joining).
+
+-export([tests/2]).
+
+-spec tests([node()], [node()]) -> [{atom(), fun(() -> term())}].
+tests(Apps, Members) ->
+    [{holders, fun() ->
+         {[ok, ok, ok], []} = rpc:multicall(Apps, mnemon, start, [[{nodes, Members}]]),
+         mnemon_suite:same(holders, holders(mnesia, Apps), holders(mnemon, Apps))
+     end},
+     {concurrent_joins, fun() -> concurrent_joins(Apps) end},
+     {join_during_transformation, fun() -> join_during_transformation(Apps) end},
+     {named_members, fun() -> named_members(Members) end},
+     {delete_schema, fun() -> delete_schema(Apps, Members) end}].
+
+%% Each call runs on one of the nodes, and is followed by the table as the first node sees it.
+holders(Db, [A, B, C]) ->
+    Items = [ram_copies, disc_copies, all_nodes, active_replicas],
+    Step = fun({Node, Function, Arguments}) ->
+        Result = rpc:call(Node, Db, Function, [h | Arguments]),
+        {Function, Result, catch {Db:dirty_read(h, 1), [lists:sort(Db:table_info(h, Item)) || Item <- Items]}}
+    end,
+    lists:map(Step, [
+        {A, create_table, [[{disc_copies, [A]}]]}, {A, dirty_write, [{h, 1, kept}]},
+        {B, table_info, [storage_type]}, {B, del_table_copy, [B]},
+        {B, add_table_copy, [B, ram_copies]}, {B, add_table_copy, [B, ram_copies]}, {B, table_info, [storage_type]},
+        {B, table_info, [where_to_read]}, {B, change_table_copy_type, [B, disc_copies]},
+        {A, move_table_copy, [B, C]}, {C, del_table_copy, [C]}, {C, add_table_copy, [C, ram_copies]},
+        {A, del_table_copy, [A]}, {C, del_table_copy, [C]}
+    ]).
+
+stored(Tab) -> [Storage || {_, Storage} <- map_get(replicas, mnemon_table:describe(Tab))].
+
+concurrent_joins([A, B, C]) ->
+    {atomic, ok} = mnemon:create_table(j, []),
+    Joins = [erpc:send_request(Node, mnemon, add_table_copy, [j, Node, Type])
+             || {Node, Type} <- [{B, disc_copies}, {C, ram_copies}]],
+    [{atomic, ok}, {atomic, ok}] = [erpc:receive_response(Join) || Join <- Joins],
+    [disc, disc, disc] = stored(j),
+    {atomic, ok} = mnemon:del_table_copy(j, B),
+    [disc, disc, disc] = stored(j),
+    [] = [A, C] -- mnemon:table_info(j, ram_copies),
+    {aborted, {not_active, j, _}} = mnemon:add_table_copy(j, 'misspelt@127.0.0.1', ram_copies).
+
+join_during_transformation([A, B, _]) ->
+    {atomic, ok} = mnemon:create_table(x, []),
+    ok = mnemon:dirty_write({x, 1, 1}),
+    Join = fun(Record) -> rpc:call(B, mnemon, add_table_copy, [x, B, ram_copies]), Record end,
+    {atomic, ok} = mnemon:transform_table(x, Join, [key, renamed]),
+    [] = [A, B] -- mnemon:table_info(x, ram_copies).
+
+%% The first member has the replica for this node's copy.
+named_members([First | _]) ->
+    {atomic, ok} = mnemon:create_table(n, [{disc_copies, [node()]}]),
+    {aborted, {active, n, _}} = mnemon:change_table_copy_type(n, First, ram_copies),
+    {aborted, {active, n, _}} = mnemon:del_table_copy(n, First),
+    {atomic, ok} = mnemon:move_table_copy(n, node(), First),
+    [First] = mnemon:table_info(n, disc_copies).
+
+delete_schema([A, B, _], [Member | _]) ->
+    Tabs = [{alone, [A]}, {shared, [A, B]}, {named, [A, Member]}],
+    [{atomic, ok} = mnemon:create_table(Tab, [{ram_copies, Nodes}]) || {Tab, Nodes} <- Tabs],
+    {atomic, ok} = mnemon:create_table(foreign, [{copies, all}]),
+    {atomic, ok} = mnemon:add_table_copy(foreign, A, ram_copies),
+    {error, {_, [A]}} = mnemon:delete_schema([A]),
+    [stopped = rpc:call(Node, mnemon, stop, []) || Node <- [A, B]],
+    Left = fun() -> [Tab || Tab <- [alone, shared, named, foreign], lists:member(Tab, mnemon:system_info(tables))] end,
+    ok = mnemon:delete_schema([A]),
+    [shared, named, foreign] = Left(),
+    ok = mnemon:delete_schema([B]),
+    [named, foreign] = Left().
