@@ -2,7 +2,9 @@
 %% function with the same name in mnesia. docs/erlang-module.md lists the differences.
 -module(mnemon).
 
--export([start/0, start/1, stop/0, create_schema/1, delete_schema/1, system_info/1]).
+-export([start/0, start/1, stop/0, create_schema/1, delete_schema/1, change_config/2, system_info/1]).
+-export([info/0, schema/0, schema/1, error_description/1]).
+-export([set_master_nodes/1, set_master_nodes/2, force_load_table/1, change_table_majority/2, dump_log/0]).
 -export([transaction/1, transaction/2, transaction/3, sync_transaction/1, sync_transaction/2,
          sync_transaction/3, async_dirty/1, async_dirty/2, sync_dirty/1, sync_dirty/2, ets/1, ets/2,
          activity/2, activity/3, activity/4, abort/1, is_transaction/0, lock/2, read_lock_table/1,
@@ -16,7 +18,7 @@
          dirty_update_counter/3, dirty_match_object/1, dirty_index_match_object/2, dirty_match_object/2,
          dirty_index_match_object/3, dirty_index_read/3, dirty_select/2, dirty_all_keys/1, dirty_first/1,
          dirty_last/1, dirty_next/2, dirty_prev/2]).
--export([create_table/2, delete_table/1, clear_table/1, add_table_index/2, del_table_index/2,
+-export([create_table/1, create_table/2, delete_table/1, clear_table/1, add_table_index/2, del_table_index/2,
          add_table_copy/3, del_table_copy/2, move_table_copy/3, change_table_copy_type/3,
          change_table_access_mode/2, change_table_load_order/2, transform_table/3, transform_table/4,
          write_table_property/2, delete_table_property/2, read_table_property/2, table_info/2,
@@ -59,8 +61,52 @@ create_schema(_Nodes) -> ok.
 -spec delete_schema([node()]) -> ok | {error, term()}.
 delete_schema(Nodes) -> mnemon_schema:delete(Nodes).
 
+%% All application nodes share the cluster's schema, so joining one only connects to it.
+-spec change_config(atom(), term()) -> {ok, term()} | {error, term()}.
+change_config(extra_db_nodes, Nodes) when is_list(Nodes) ->
+    {ok, [Node || Node <- Nodes, mnemon_app:running_on([Node]) =/= [] orelse mnemon_rpc:is_usable(Node)]};
+change_config(dc_dump_limit, Limit) when is_number(Limit), Limit > 0 ->
+    {ok, Limit};
+change_config(Key, _Value) ->
+    {error, {badarg, Key}}.
+
 -spec system_info(atom()) -> term().
 system_info(Item) -> mnemon_cluster:info(Item).
+
+-spec info() -> ok.
+info() -> mnemon_reports:print_overview().
+
+-spec schema() -> ok.
+schema() -> mnemon_reports:print_tables(system_info(tables)).
+
+-spec schema(table()) -> ok.
+schema(Tab) -> mnemon_reports:print_tables([Tab]).
+
+-spec error_description(term()) -> term().
+error_description(Reason) -> mnemon_reports:describe_error(Reason).
+
+%%% Calls that consensus makes unnecessary
+
+-spec set_master_nodes([node()]) -> ok | {error, term()}.
+set_master_nodes(Nodes) when is_list(Nodes) -> ok;
+set_master_nodes(Other) -> {error, {bad_type, Other}}.
+
+-spec set_master_nodes(table(), [node()]) -> ok | {error, term()}.
+set_master_nodes(_Tab, Nodes) -> set_master_nodes(Nodes).
+
+%% Only reports whether the table is available. An outdated replica is never used.
+-spec force_load_table(table()) -> yes | {error, term()}.
+force_load_table(Tab) ->
+    try mnemon_table:fetch(Tab) of _ -> yes catch exit:{aborted, Reason} -> {error, Reason} end.
+
+%% Every write needs a quorum.
+-spec change_table_majority(table(), boolean()) -> result(ok).
+change_table_majority(Tab, Flag) when is_boolean(Flag) -> mnemon_schema:change(Tab, majority);
+change_table_majority(Tab, Flag) -> {aborted, {bad_type, Tab, {majority, Flag}}}.
+
+%% The nodes compact their logs by themselves.
+-spec dump_log() -> dumped.
+dump_log() -> dumped.
 
 %%% Activities
 
@@ -316,6 +362,12 @@ dirty_next(Tab, Key) -> mnemon_keys:step(dirty, Tab, next, [Key]).
 dirty_prev(Tab, Key) -> mnemon_keys:step(dirty, Tab, prev, [Key]).
 
 %%% Tables
+
+-spec create_table([{atom(), term()}]) -> result(ok).
+create_table(Options) when is_list(Options) ->
+    create_table(proplists:get_value(name, Options, []), proplists:delete(name, Options));
+create_table(Other) ->
+    {aborted, {badarg, Other}}.
 
 -spec create_table(table(), [{atom(), term()}]) -> result(ok).
 create_table(Tab, Options) -> mnemon_schema:change(Tab, {create, Options}).

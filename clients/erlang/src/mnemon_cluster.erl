@@ -14,9 +14,11 @@ info(local_tables) ->
     [schema | [Tab || #{name := Tab} = Def <- mnemon_table:available(), is_local(Def)]];
 info(subscribers) -> mnemon_events:subscribers(system);
 info(use_dir) -> false;
+%% Programs create this directory before they start. Nothing is stored in it.
+info(directory) -> filename:absname(application:get_env(mnesia, dir, "Mnesia." ++ atom_to_list(node())));
 info(all) ->
-    [{Item, info(Item)} || Item <- [db_nodes, extra_db_nodes, is_running, local_tables, running_db_nodes,
-                                    subscribers, tables, use_dir]];
+    [{Item, info(Item)} || Item <- [db_nodes, directory, extra_db_nodes, is_running, local_tables,
+                                    running_db_nodes, subscribers, tables, use_dir]];
 info(Item) -> mnemon:abort({badarg, Item}).
 
 is_local(#{holders := Holders, has_members := HasMembers}) -> HasMembers orelse is_map_key(node(), Holders).

@@ -140,7 +140,8 @@ check(Node) ->
 is_usable(Node) ->
     case rpc:call(Node, mnemon, system_info, [], ?PROBE_MS) of
         {ok, View} -> has_majority(View);
-        Other -> element(1, Other) =/= badrpc
+        {error, {no_permission, _}} -> true;
+        _ -> false
     end.
 
 probe_name(Node) -> binary_to_atom(<<"mnemon_probe_", (atom_to_binary(Node))/binary>>).

@@ -147,6 +147,8 @@ request(Tab, #{access_mode := Current}, {access_mode, Mode}) ->
         _ when Mode =:= read_only; Mode =:= read_write -> {change_table_access_mode, Tab, Mode};
         _ -> mnemon:abort({bad_type, Tab, {access_mode, Mode}})
     end;
+request(_Tab, _Def, majority) ->
+    none;
 request(Tab, _Def, {load_order, Order}) ->
     {change_table_load_order, Tab, Order};
 request(Tab, #{user_properties := Properties, annotation := Old} = Def, {property, Key, Added}) ->

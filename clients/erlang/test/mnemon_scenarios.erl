@@ -9,7 +9,7 @@
 tests(Peers, Nodes) ->
     Compared = [{errors, fun errors/2}, {activities, fun activities/2}, {schema, fun schema/2},
                 {transformations, fun transformations/2}, {replicas, fun replicas/2}, {events, fun events/2},
-                {pages, fun pages/2}, {contention, fun contention/2}],
+                {start_up, fun start_up/2}, {pages, fun pages/2}, {contention, fun contention/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Peers), Run(mnemon, Nodes)) end} || {Name, Run} <- Compared]
     ++ [{linear_cost, fun linear_cost/0}, {conflict_with_own_dirty_write, fun own_conflict/0},
         {long_transactions, fun() -> long_transactions(Nodes) end}].
@@ -105,6 +105,15 @@ schema(Db, _Nodes) ->
         {transaction, fun() -> Db:write(s, {r, 2, 2, 2}, write) end}, {delete_table, s}, {del_table_copy, s, node()},
         {transform_table, s, fun(Record) -> Record end, [k, a, b]}
     ] ++ Info ++ [{change_table_access_mode, s, read_write}, {delete_table, s}, {dirty_read, s, 1}]).
+
+start_up(Db, _Nodes) ->
+    {[_ | _], u} = Db:error_description({aborted, {no_exists, u}}),
+    calls(Db, [
+        {create_table, [{name, u}, {type, bag}]}, {table_info, u, type}, {change_config, extra_db_nodes, [node()]},
+        {change_config, colour, red}, {system_info, directory}, {set_master_nodes, []}, {set_master_nodes, u, []},
+        {force_load_table, u}, {change_table_majority, u, true}, {dump_log},
+        {error_description, {error, strange}}, {info}, {schema, u}, {delete_table, u}
+    ]).
 
 transformations(Db, Nodes) ->
     calls(Db, [
