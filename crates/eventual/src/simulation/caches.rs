@@ -116,6 +116,22 @@ fn a_key_without_a_ttl_is_neither_lost_nor_revived() {
 }
 
 #[test]
+fn restarted_replicas_accept_their_own_old_rows_from_the_absent_one() {
+    let mut cluster = cache(Victims::Expiring, Seed::of("caches").random(0));
+    run(&cluster, 0, &[put_until("kept", "v", Expiry::Never)]);
+    cluster.settle();
+    for place in 0..ABSENT {
+        cluster.nodes[place] = Node::start(place, 10 + number(place), START_MS + 1_000);
+        limit(&cluster.nodes[place], LIMIT, Victims::Expiring);
+        cluster.nodes[place].engine.forget();
+        cluster.introduce(place);
+    }
+    (0..ABSENT).for_each(|place| cluster.repair(place, 1 - place));
+    churn(&cluster);
+    assert_eq!(keys_after_healing(&cluster), ["kept"]);
+}
+
+#[test]
 fn an_old_ttl_does_not_make_a_new_row_evictable() {
     let cluster = cache(Victims::Expiring, Seed::of("caches").random(0));
     let expire = |key: &'static str, at_ms| Op::ExpireAt {
