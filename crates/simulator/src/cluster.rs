@@ -46,6 +46,8 @@ pub(crate) struct Cluster {
     pub(crate) coordinator: Cell<usize>,
     /// The highest format level of the version that is installed on the machines. Nodes get it when they start.
     pub(crate) installed_level: Cell<FormatLevel>,
+    /// When the operator last let a waiting node replace its predecessor.
+    pub(crate) confirmed_ms: Cell<u64>,
     /// The number of ticks in which some node has synced a file.
     pub(crate) steps: Cell<u64>,
     syncs: Cell<u64>,
@@ -148,6 +150,7 @@ impl Cluster {
             calm,
             leader,
             coordinator,
+            confirmed_ms: Cell::new(0),
             steps,
             syncs,
             burst_until_ms,

@@ -26,18 +26,26 @@ pub(crate) fn check_routed(node: usize, request: &str, failure: &Failure) {
 
 /// Checks all tables and all nodes.
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
-    let until_ms = timeline::now().ms + WITHIN_MS;
-    if let Err((table, message)) = probe_all(cluster, &cluster.members(), until_ms).await {
-        Invariant::Availability.violated(Some(&cluster.tables[table]), message);
+    let mut until_ms = timeline::now().ms + WITHIN_MS;
+    while let Err((table, message)) = probe_all(cluster, &cluster.members(), until_ms).await {
+        if extended(cluster, until_ms) == until_ms {
+            Invariant::Availability.violated(Some(&cluster.tables[table]), message);
+        }
+        until_ms = extended(cluster, until_ms);
     }
     check_ready(cluster, until_ms).await;
+}
+
+/// A recovery that has to wait for the operator begins when the operator has acted.
+fn extended(cluster: &Cluster, until_ms: u64) -> u64 {
+    until_ms.max(cluster.confirmed_ms.get() + WITHIN_MS)
 }
 
 /// Waits until all members are ready.
 pub(crate) async fn check_ready(cluster: &Cluster, until_ms: u64) {
     for node in cluster.members() {
         while cluster.is_member(node) && !(cluster.is_ready(node) && http::is_ready(cluster, node).await) {
-            if timeline::now().ms > until_ms {
+            if timeline::now().ms > extended(cluster, until_ms) {
                 let answer = http::readiness(cluster, node).await;
                 Invariant::Availability
                     .violated(None, format!("{} is not ready: {answer:?}", machine::name(node)));

@@ -174,7 +174,9 @@ pub(crate) async fn confirm_replacements(cluster: Rc<Cluster>) {
                     return Ok(());
                 }
                 let via = cluster.running_member(turn);
-                post(&cluster, via, &format!("/api/v1/nodes/{name}/forget"), &json!({})).await
+                let forgotten =
+                    post(&cluster, via, &format!("/api/v1/nodes/{name}/forget"), &json!({})).await;
+                forgotten.inspect(|()| cluster.confirmed_ms.set(timeline::now().ms))
             };
             drop(tokio::time::timeout(RETRY_AFTER, confirm).await);
         }
