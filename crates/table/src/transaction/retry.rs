@@ -18,6 +18,9 @@ const CONFLICTS_BEFORE_BLOCKING: u32 = 5;
 /// Maximum number of rows to queue for individually. Above it, the transaction queues for whole tables.
 pub(super) const ROWS_MAX: usize = 64;
 
+/// The most time that attempts may lose to moves of tables, as a multiple of the deadline.
+const MOVE_ALLOWANCE: u64 = 3;
+
 /// The retry state of one transaction.
 pub(super) struct Retry<'c> {
     catalog: &'c Catalog,
@@ -26,6 +29,10 @@ pub(super) struct Retry<'c> {
     /// most transactions never conflict.
     first_ms: Option<u64>,
     waited_ms: u64,
+    /// The time of attempts during which tables moved. It does not count towards the deadline.
+    excused_ms: u64,
+    /// The version of the directory at the last conflict.
+    directory_version: Option<u64>,
     conflicts: u32,
     rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
@@ -36,8 +43,19 @@ pub(super) struct Retry<'c> {
 impl<'c> Retry<'c> {
     #[inline]
     pub(super) fn new(catalog: &'c Catalog, deadline_ms: u64) -> Self {
-        let (first_ms, rows, turn, contention) = Default::default();
-        Self { catalog, deadline_ms, first_ms, waited_ms: 0, conflicts: 0, rows, turn, contention }
+        let (first_ms, waited_ms, excused_ms, directory_version, rows, turn, contention) = Default::default();
+        Self {
+            catalog,
+            deadline_ms,
+            first_ms,
+            waited_ms,
+            excused_ms,
+            directory_version,
+            conflicts: 0,
+            rows,
+            turn,
+            contention,
+        }
     }
 
     /// Whether other writers may be waiting for this transaction.
@@ -71,7 +89,13 @@ impl<'c> Retry<'c> {
         let now_ms = self.catalog.store().monotonic_ms();
         self.conflicts += 1;
         let conflicts = self.conflicts;
-        self.waited_ms = now_ms.saturating_sub(*self.first_ms.get_or_insert(now_ms));
+        let elapsed_ms = now_ms.saturating_sub(*self.first_ms.get_or_insert(now_ms));
+        let version = self.catalog.has_groups().then(|| *self.catalog.watch_tables().borrow());
+        if std::mem::replace(&mut self.directory_version, version) != version {
+            let allowance_ms = self.deadline_ms.saturating_mul(MOVE_ALLOWANCE);
+            self.excused_ms = elapsed_ms.saturating_sub(self.waited_ms).min(allowance_ms);
+        }
+        self.waited_ms = elapsed_ms.saturating_sub(self.excused_ms);
         if self.waited_ms >= self.deadline_ms {
             let waited_ms = self.waited_ms;
             let cause =
