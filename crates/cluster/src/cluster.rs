@@ -338,6 +338,9 @@ impl Cluster {
         if self.status.controller.flush_eventual().await {
             self.status.controller.record_clean_stop().await;
         }
+        if self.status.controller.services.forwarded.is_closed() {
+            self.status.controller.announce_disconnection().await;
+        }
         self.tasks.stop().await;
         self.status.controller.eventual_stopped().await;
         let copies = self.status.copies.clone();

@@ -110,6 +110,11 @@ impl GroupController {
         drop(all);
     }
 
+    /// Tells the other nodes to forward no more requests to this one, even if every other replica refuses them.
+    pub(crate) async fn announce_disconnection(&self) {
+        self.announce(&Request::Disconnecting, ANNOUNCE_EVERY).await;
+    }
+
     /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
     pub(crate) async fn move_single_copy_partitions(&self) {
         // A new partition is either reserved before this point, and is counted, or `has_placement` refuses it.

@@ -79,6 +79,8 @@ pub(crate) struct Peers {
     pub(crate) stopping: Departures,
     /// The stopping nodes that are about to close their replicas.
     pub(crate) closing: Departures,
+    /// The stopping nodes that are about to close their connections.
+    pub(crate) disconnecting: Departures<5>,
     /// The nodes whose disks have stalled, now or in the last few seconds.
     pub(crate) stalled: Departures<6>,
     /// Gossiped states of the nodes to which this node has no connection.
@@ -104,6 +106,7 @@ impl Peers {
             has_cluster: AtomicBool::new(false),
             stopping: Departures::default(),
             closing: Departures::default(),
+            disconnecting: Departures::default(),
             stalled: Departures::default(),
             sightings: FailureDetector::default(),
         }
@@ -145,6 +148,14 @@ impl Peers {
     /// Whether a node can be reached, and its disk has not stalled.
     pub(crate) fn is_working(&self, node: NodeId) -> bool {
         self.can_reach(node) && !self.stalled.has(node)
+    }
+
+    /// Whether a node can be reached, and is not about to close the connection. The outcome of a request is
+    /// unknown if the connection closes before the reply.
+    pub(crate) fn takes_requests(&self, node: NodeId) -> bool {
+        let has_begun_closing =
+            self.shut_down.lock().get(&node).is_some_and(|at| at.elapsed() < CLOSES_WITHIN);
+        !has_begun_closing && !self.disconnecting.has(node) && self.can_reach(node)
     }
 
     /// Whether work should go to other nodes if possible.
@@ -225,6 +236,7 @@ impl Peers {
         }
         self.stopping.remove(node);
         self.closing.remove(node);
+        self.disconnecting.remove(node);
         self.stalled.remove(node);
     }
 

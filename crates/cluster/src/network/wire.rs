@@ -100,6 +100,8 @@ pub(crate) enum Request {
     HandOver { group: u32 },
     /// Like `SentinelPort`, with the server's report. Sent from format level 18 on.
     SentinelReport,
+    /// The sender is about to close its connections. Older versions reject this.
+    Disconnecting,
 }
 
 impl Request {

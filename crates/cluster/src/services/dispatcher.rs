@@ -85,6 +85,7 @@ impl Handler for Dispatcher {
                     | Request::LeaveStarted
                     | Request::Stopping
                     | Request::Closing
+                    | Request::Disconnecting
                     | Request::Stalled),
                 ) => receive_announcement(&cluster.controller, &from, &news).await,
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(copies, group).await),
@@ -193,6 +194,7 @@ async fn receive_announcement(controller: &GroupController, from: &Peer, news: &
             peers.closing.add(from.node);
             catalog.finish_transactions().await;
         }
+        Request::Disconnecting => peers.disconnecting.add(from.node),
         Request::Stalled => peers.stalled.add(from.node),
         _ => return unknown(),
     }

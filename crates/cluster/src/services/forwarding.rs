@@ -37,7 +37,7 @@ impl Transport for ClusterTables {
 
     fn replicas(&self, group: u32) -> Vec<u128> {
         let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
-        nodes.retain(|node| peers.can_reach(NodeId(*node)));
+        nodes.retain(|node| peers.takes_requests(NodeId(*node)));
         // If the connection closes or the node stalls during a request, its outcome is unknown.
         let risk = |node| (peers.stopping.has(node), peers.is_avoided(node));
         let leader = self.controller.services.leaders.of(group);
@@ -47,7 +47,7 @@ impl Transport for ClusterTables {
 
     fn other_nodes(&self, group: u32) -> Vec<u128> {
         let (assigned, mut nodes) = (self.assigned(group), self.all_node_ids());
-        nodes.retain(|node| !assigned.contains(node) && self.controller.peers.can_reach(NodeId(*node)));
+        nodes.retain(|node| !assigned.contains(node) && self.controller.peers.takes_requests(NodeId(*node)));
         nodes
     }
 
