@@ -16,6 +16,7 @@ mod remote;
 mod reporting;
 mod retry;
 mod retry_queues;
+mod retry_time;
 mod run;
 mod serve;
 mod sites;

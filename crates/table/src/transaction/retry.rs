@@ -2,11 +2,11 @@
 //! contending transactions, and finally it blocks all other writers of its rows.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::Attempt;
 use super::cross_group::{Contention, RowLock};
 use super::retry_queues::{ContestedRow, RetryTurn, with_timeout};
+use super::retry_time::RetryTime;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 
@@ -18,21 +18,10 @@ const CONFLICTS_BEFORE_BLOCKING: u32 = 5;
 /// Maximum number of rows to queue for individually. Above it, the transaction queues for whole tables.
 pub(super) const ROWS_MAX: usize = 64;
 
-/// The most time that attempts may lose to moves of tables, as a multiple of the deadline.
-const MOVE_ALLOWANCE: u64 = 3;
-
 /// The retry state of one transaction.
 pub(super) struct Retry<'c> {
     catalog: &'c Catalog,
-    deadline_ms: u64,
-    /// The time of the first conflict. The clock is not read earlier, because that has a noticeable cost and
-    /// most transactions never conflict.
-    first_ms: Option<u64>,
-    waited_ms: u64,
-    /// The time of attempts during which tables moved. It does not count towards the deadline.
-    excused_ms: u64,
-    /// The version of the directory at the last conflict.
-    directory_version: Option<u64>,
+    time: RetryTime,
     conflicts: u32,
     rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
@@ -43,19 +32,8 @@ pub(super) struct Retry<'c> {
 impl<'c> Retry<'c> {
     #[inline]
     pub(super) fn new(catalog: &'c Catalog, deadline_ms: u64) -> Self {
-        let (first_ms, waited_ms, excused_ms, directory_version, rows, turn, contention) = Default::default();
-        Self {
-            catalog,
-            deadline_ms,
-            first_ms,
-            waited_ms,
-            excused_ms,
-            directory_version,
-            conflicts: 0,
-            rows,
-            turn,
-            contention,
-        }
+        let (rows, turn, contention) = Default::default();
+        Self { catalog, time: RetryTime::new(deadline_ms), conflicts: 0, rows, turn, contention }
     }
 
     /// Whether other writers may be waiting for this transaction.
@@ -72,7 +50,7 @@ impl<'c> Retry<'c> {
     /// the retry queues, so that a slow attempt does not keep blocking other writers.
     pub(super) async fn run<F: Future>(&mut self, body: F) -> F::Output {
         let mut body = std::pin::pin!(body);
-        match with_timeout(self.left(), body.as_mut()).await {
+        match with_timeout(self.time.left(), body.as_mut()).await {
             Some(answer) => answer,
             None => {
                 self.release_turn();
@@ -89,15 +67,10 @@ impl<'c> Retry<'c> {
         let now_ms = self.catalog.store().monotonic_ms();
         self.conflicts += 1;
         let conflicts = self.conflicts;
-        let elapsed_ms = now_ms.saturating_sub(*self.first_ms.get_or_insert(now_ms));
         let version = self.catalog.has_groups().then(|| *self.catalog.watch_tables().borrow());
-        if std::mem::replace(&mut self.directory_version, version) != version {
-            let allowance_ms = self.deadline_ms.saturating_mul(MOVE_ALLOWANCE);
-            self.excused_ms = elapsed_ms.saturating_sub(self.waited_ms).min(allowance_ms);
-        }
-        self.waited_ms = elapsed_ms.saturating_sub(self.excused_ms);
-        if self.waited_ms >= self.deadline_ms {
-            let waited_ms = self.waited_ms;
+        self.time.record_conflict(now_ms, version);
+        if self.time.left().is_zero() {
+            let waited_ms = self.time.used_ms();
             let cause =
                 format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it");
             return Err(TableError::Aborted(cause));
@@ -147,7 +120,7 @@ impl<'c> Retry<'c> {
         if (conflicts >= CONFLICTS_BEFORE_BLOCKING || touched.remote.is_some())
             && let Some(catalog) = self.catalog.router.catalog()
         {
-            let left = self.left();
+            let left = self.time.left();
             self.contention.lock(&catalog, left).await;
         }
         Ok(())
@@ -164,12 +137,9 @@ impl<'c> Retry<'c> {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
         }
         if !self.rows.is_empty() {
-            self.turn = with_timeout(self.left(), self.catalog.local.retry_queues.take(&self.rows)).await;
+            self.turn =
+                with_timeout(self.time.left(), self.catalog.local.retry_queues.take(&self.rows)).await;
         }
-    }
-
-    fn left(&self) -> Duration {
-        Duration::from_millis(self.deadline_ms.saturating_sub(self.waited_ms))
     }
 
     /// The rows that the attempt writes and on which other transactions block writers.
