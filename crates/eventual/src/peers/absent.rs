@@ -20,7 +20,7 @@ impl Peers {
         let state = self.state.lock();
         let others = state.peers.iter().map(|(number, peer)| (*number, peer.heard));
         // A replica that does not know all its peers yet may lack even its own writes from before a restart.
-        let knows_peers = !state.peers.is_empty() && state.is_membership_agreed();
+        let knows_peers = !state.peers.is_empty() && !state.is_membership_disputed();
         let is_complete = knows_peers && !state.peers.values().any(Peer::is_incomplete);
         is_complete
             .then(|| Received { of_all: state.known, by_node: others.chain([(own, state.limit)]).collect() })

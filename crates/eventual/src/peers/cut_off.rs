@@ -64,10 +64,16 @@ impl State {
 
     /// Whether this replica and all its peers accept writes from the same replicas.
     pub(super) fn is_membership_agreed(&self) -> bool {
-        let agrees = |(number, peer): (&u64, &Peer)| {
-            peer.view.is_some_and(|view| view.others == self.membership.digest ^ digest_of(*number))
+        !self.is_membership_disputed() && self.peers.values().all(|peer| peer.view.is_some())
+    }
+
+    /// Whether a peer is known to accept writes from other replicas than this one does. An idle peer may not have
+    /// reported its view.
+    pub(super) fn is_membership_disputed(&self) -> bool {
+        let disagrees = |(number, peer): (&u64, &Peer)| {
+            peer.view.is_some_and(|view| view.others != self.membership.digest ^ digest_of(*number))
         };
-        !self.is_merging_from_removed() && self.peers.iter().all(agrees)
+        self.is_merging_from_removed() || self.peers.iter().any(disagrees)
     }
 }
 
