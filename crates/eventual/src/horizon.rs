@@ -25,7 +25,7 @@ use crate::table::{Locked, Table, Tombstone};
 /// Younger tombstones are kept even above the limit, so that the writes of a working peer never arrive too late.
 const MIN_AGE_MS: u64 = 5_000;
 
-/// The limit on a table's tombstones, and what is known of those that were dropped.
+/// A table's tombstone limit, and a summary of the dropped tombstones.
 #[derive(Default)]
 pub(crate) struct Horizon {
     /// A copy of `Dropped::until`, for merges.

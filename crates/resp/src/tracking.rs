@@ -51,7 +51,7 @@ pub(crate) struct Options {
     pub(crate) prefixes: BTreeSet<Vec<u8>>,
     /// The client that receives the invalidations instead.
     pub(crate) redirect: Option<u64>,
-    /// Whether the client is spared the invalidations of its own writes.
+    /// Whether invalidations for the client's own writes are suppressed.
     pub(crate) no_loop: bool,
 }
 
@@ -86,7 +86,7 @@ struct TrackingClient {
 }
 
 impl TrackingClient {
-    /// Whether the client is told of all changes of this key.
+    /// Whether every change to this key is reported to the client.
     fn is_broadcast(&self, database: usize, key: &[u8]) -> bool {
         self.options.mode == Mode::Broadcast
             && self.uses[database]

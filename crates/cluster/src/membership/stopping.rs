@@ -110,7 +110,7 @@ impl GroupController {
         drop(all);
     }
 
-    /// Tells the other nodes to forward no more requests to this one, even if every other replica refuses them.
+    /// Asks the other nodes to stop forwarding requests to this node, even as a last resort.
     pub(crate) async fn announce_disconnection(&self) {
         self.announce(&Request::Disconnecting, ANNOUNCE_EVERY).await;
     }

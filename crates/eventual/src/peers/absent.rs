@@ -1,4 +1,4 @@
-//! What a replica records of its peers when it drops tombstones that some of them lack.
+//! Peer bookkeeping for tombstones that are dropped before every peer has received them.
 
 use super::{Peer, Peers};
 use crate::horizon::Received;

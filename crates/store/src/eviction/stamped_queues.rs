@@ -23,7 +23,7 @@ struct Entry {
     hash: u64,
     /// The low bits of the queue's clock.
     stamp: u32,
-    /// The low bits of the row's version. They tell the row from a later one with the same key.
+    /// The low bits of the row's version. They distinguish it from a later row with the same key.
     version: u32,
 }
 

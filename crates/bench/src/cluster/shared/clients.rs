@@ -24,7 +24,7 @@ pub(super) enum Role {
     Sessions,
     Producer,
     Worker,
-    /// Counts the invoices of a few shops, and every eighth time those of all.
+    /// Counts the invoices of a few shops. Every eighth join covers all shops.
     Joins,
 }
 

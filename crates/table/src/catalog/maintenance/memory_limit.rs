@@ -130,7 +130,7 @@ impl Maintenance {
     }
 }
 
-/// Makes the replicas of one database rank their rows. Returns those that the limit can evict from.
+/// Enables eviction ranking in a database's replicas. Returns the replicas that allow eviction.
 fn rank(mut replicas: Vec<LocalRef<'static>>, victims: Victims) -> Vec<LocalRef<'static>> {
     // A node does not know the use of rows that it has loaded. Those of the largest database go first, which gives the
     // others time to be read.
