@@ -4,15 +4,20 @@
 //! be arbitrarily old, so it only suggests work. Every step is confirmed with a quorum of the main group and
 //! proposed with a condition, which makes it harmless if it is delayed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use mnemon_store::{Fence, Group, GuardedChange, StoreError, TableId};
+use tokio::time::timeout;
 
 use crate::admin::Admin;
 use crate::directory::claims;
 use crate::error::TableError;
+
+/// How long a round waits for a replica before it leaves that group to the next round.
+const CATCH_UP_WITHIN: Duration = Duration::from_millis(200);
 
 impl Admin {
     /// Runs one round of cleanup in the groups that this node leads. Call it several times per second on every
@@ -44,10 +49,8 @@ impl Admin {
                 tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
             }
             self.repair_ram_placeholders().await;
+            self.forget_settled_departures().await;
             let mut suspects = BTreeMap::new();
-            if !self.directory().settled_departures().is_empty() {
-                self.directory.write().forget_settled_departures();
-            }
             for (number, name, table) in self.directory().unreferenced_tables() {
                 let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
                 // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
@@ -66,6 +69,24 @@ impl Admin {
                 }
             }
         })
+    }
+
+    /// Forgets the departures whose rows are gone. A replica that lags or is being rebuilt may still receive the rows,
+    /// and may then be the one that has to delete them.
+    async fn forget_settled_departures(&self) {
+        let Some(cluster) = self.router.cluster() else { return };
+        let is_current = async |group| match cluster.replica(group) {
+            Some(replica) => matches!(timeout(CATCH_UP_WITHIN, replica.read()).await, Ok(Ok(()))),
+            None => !cluster.is_to_be_here(group),
+        };
+        let mut settled = self.directory().settled_departures();
+        let groups = BTreeSet::from_iter(settled.iter().map(|(group, _)| *group));
+        let checks = groups.into_iter().map(async |group| is_current(group).await.then_some(group));
+        let current = BTreeSet::from_iter(join_all(checks).await.into_iter().flatten());
+        settled.retain(|(group, _)| current.contains(group));
+        if !settled.is_empty() {
+            self.directory.write().forget_if_settled(&settled);
+        }
     }
 
     /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a

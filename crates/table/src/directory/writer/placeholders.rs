@@ -208,9 +208,9 @@ impl DirectoryWriter<'_> {
         self.dropped.extend(abandoned);
     }
 
-    pub(crate) fn forget_settled_departures(&mut self) {
-        for place in self.settled_departures() {
-            self.dropped.remove(&place);
+    pub(crate) fn forget_if_settled(&mut self, departures: &[(u32, String)]) {
+        for place in self.settled_departures().iter().filter(|place| departures.contains(place)) {
+            self.dropped.remove(place);
         }
     }
 }
