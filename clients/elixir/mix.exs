@@ -12,5 +12,6 @@ defmodule Mnemon.MixProject do
     ]
   end
 
-  def application, do: []
+  # If the program also has the Erlang client, this application starts and stops it.
+  def application, do: [mod: {Mnemon.Application, []}]
 end

@@ -2,13 +2,13 @@
 %% function with the same name in mnesia. docs/erlang-module.md lists the differences.
 -module(mnemon).
 
--export([start/0, start/1, stop/0, create_schema/1, delete_schema/1, change_config/2, system_info/1]).
--export([info/0, schema/0, schema/1, error_description/1]).
--export([set_master_nodes/1, set_master_nodes/2, force_load_table/1, change_table_majority/2, dump_log/0]).
+-export([start/0, start/1, stop/0, lkill/0, create_schema/1, create_schema/2, delete_schema/1, change_config/2]).
+-export([system_info/1, info/0, schema/0, schema/1, error_description/1, set_debug_level/1]).
+-export([set_master_nodes/1, set_master_nodes/2, force_load_table/1, change_table_majority/2, dump_log/0, sync_log/0]).
 -export([transaction/1, transaction/2, transaction/3, sync_transaction/1, sync_transaction/2,
          sync_transaction/3, async_dirty/1, async_dirty/2, sync_dirty/1, sync_dirty/2, ets/1, ets/2,
-         activity/2, activity/3, activity/4, abort/1, is_transaction/0, lock/2, read_lock_table/1,
-         write_lock_table/1]).
+         activity/2, activity/3, activity/4, abort/1, is_transaction/0, lock/2, lock_table/2,
+         read_lock_table/1, write_lock_table/1]).
 -export([read/1, read/2, read/3, wread/1, write/1, s_write/1, write/3, delete_object/1, s_delete_object/1,
          delete_object/3, delete/1, s_delete/1, delete/3, match_object/1, match_object/3, select/1, select/2,
          select/3, select/4, all_keys/1, index_read/3, index_match_object/2, index_match_object/4, first/1,
@@ -17,12 +17,16 @@
          dirty_delete_object/2, dirty_delete/1, dirty_delete/2, dirty_update_counter/2,
          dirty_update_counter/3, dirty_match_object/1, dirty_index_match_object/2, dirty_match_object/2,
          dirty_index_match_object/3, dirty_index_read/3, dirty_select/2, dirty_all_keys/1, dirty_first/1,
-         dirty_last/1, dirty_next/2, dirty_prev/2]).
+         dirty_last/1, dirty_next/2, dirty_prev/2, dirty_slot/2]).
 -export([create_table/1, create_table/2, delete_table/1, clear_table/1, add_table_index/2, del_table_index/2,
          add_table_copy/3, del_table_copy/2, move_table_copy/3, change_table_copy_type/3,
          change_table_access_mode/2, change_table_load_order/2, transform_table/3, transform_table/4,
          write_table_property/2, delete_table_property/2, read_table_property/2, table_info/2,
-         wait_for_tables/2]).
+         wait_for_tables/2, change_table_frag/2]).
+-export([backup/1, backup/2, restore/2, traverse_backup/4, traverse_backup/6, load_textfile/1, dump_to_textfile/1,
+         activate_checkpoint/1, deactivate_checkpoint/1, backup_checkpoint/2, backup_checkpoint/3, dump_tables/1]).
+-export([install_fallback/1, install_fallback/2, uninstall_fallback/0, uninstall_fallback/1, add_backend_type/2,
+         snmp_open_table/2, snmp_close_table/1, snmp_get_row/2, snmp_get_next_index/2, snmp_get_mnesia_key/2]).
 -export([subscribe/1, unsubscribe/1, report_event/1]).
 -export_type([table/0, table_type/0, storage_type/0, attribute/0, result/1]).
 
@@ -35,6 +39,7 @@
 -type retries() :: non_neg_integer() | infinity.
 -type activity() ::
     ets | async_dirty | sync_dirty | transaction | sync_transaction | {transaction | sync_transaction, retries()}.
+-type unsupported() :: {unsupported, Feature :: atom(), Alternative :: string()}.
 -type subscription() :: system | activity | {table, table()} | {table, table(), simple | detailed}.
 
 %%% The application
@@ -44,34 +49,35 @@ start() -> start([]).
 
 %% Options set the application environment, such as {nodes, Nodes}.
 -spec start([{atom(), term()}]) -> ok | {error, term()}.
-start(Options) ->
-    _ = application:load(mnemon_client),
-    application:set_env([{mnemon_client, Options}]),
-    application:ensure_started(mnemon_client).
+start(Options) when is_list(Options) -> mnemon_app:start_both(Options);
+start(Other) -> {error, {badarg, Other}}.
 
 -spec stop() -> stopped.
-stop() ->
-    _ = application:stop(mnemon_client),
-    stopped.
+stop() -> mnemon_app:stop_both().
 
-%% Mnemon nodes create their own schema.
+-spec lkill() -> ok.
+lkill() ->
+    stopped = stop(),
+    ok.
+
 -spec create_schema([node()]) -> ok | {error, term()}.
-create_schema(_Nodes) -> ok.
+create_schema(Nodes) -> mnemon_nodes:create_schema(Nodes).
+
+%% The properties register plug-ins. Only a table that uses one is refused.
+-spec create_schema([node()], list()) -> ok | {error, term()}.
+create_schema(Nodes, _Properties) -> create_schema(Nodes).
 
 -spec delete_schema([node()]) -> ok | {error, term()}.
-delete_schema(Nodes) -> mnemon_schema:delete(Nodes).
+delete_schema(Nodes) -> mnemon_nodes:delete_schema(Nodes).
 
-%% All application nodes share the cluster's schema, so joining one only connects to it.
 -spec change_config(atom(), term()) -> {ok, term()} | {error, term()}.
-change_config(extra_db_nodes, Nodes) when is_list(Nodes) ->
-    {ok, [Node || Node <- Nodes, mnemon_app:running_on([Node]) =/= [] orelse mnemon_rpc:is_usable(Node)]};
-change_config(dc_dump_limit, Limit) when is_number(Limit), Limit > 0 ->
-    {ok, Limit};
-change_config(Key, _Value) ->
-    {error, {badarg, Key}}.
+change_config(Key, Value) -> mnemon_system:change_config(Key, Value).
+
+-spec set_debug_level(atom()) -> term().
+set_debug_level(Level) -> mnemon_system:set_debug_level(Level).
 
 -spec system_info(atom()) -> term().
-system_info(Item) -> mnemon_cluster:info(Item).
+system_info(Item) -> mnemon_system:info(Item).
 
 -spec info() -> ok.
 info() -> mnemon_reports:print_overview().
@@ -97,7 +103,7 @@ set_master_nodes(_Tab, Nodes) -> set_master_nodes(Nodes).
 %% Only reports whether the table is available. An outdated replica is never used.
 -spec force_load_table(table()) -> yes | {error, term()}.
 force_load_table(Tab) ->
-    try mnemon_table:fetch(Tab) of _ -> yes catch exit:{aborted, Reason} -> {error, Reason} end.
+    try Tab =:= schema orelse mnemon_table:fetch(Tab) of _ -> yes catch exit:{aborted, Reason} -> {error, Reason} end.
 
 %% Every write needs a quorum.
 -spec change_table_majority(table(), boolean()) -> result(ok).
@@ -107,6 +113,10 @@ change_table_majority(Tab, Flag) -> {aborted, {bad_type, Tab, {majority, Flag}}}
 %% The nodes compact their logs by themselves.
 -spec dump_log() -> dumped.
 dump_log() -> dumped.
+
+%% A cluster syncs each commit on disk before it replies.
+-spec sync_log() -> ok.
+sync_log() -> ok.
 
 %%% Activities
 
@@ -155,8 +165,12 @@ activity(Kind, Fun, Args) when is_list(Args) -> mnemon_activity:run(Kind, Fun, A
 activity(Kind, Fun, Module) -> activity(Kind, Fun, [], Module).
 
 -spec activity(activity(), function(), list(), module()) -> term().
-activity(Kind, Fun, Args, Module) when Module =:= mnesia; Module =:= mnemon -> activity(Kind, Fun, Args);
-activity(_Kind, _Fun, _Args, Module) -> abort({unsupported, Module}).
+activity(Kind, Fun, Args, Module) when
+    Module =:= mnesia; Module =:= mnemon; Module =:= mnesia_frag; Module =:= mnemon_frag
+->
+    activity(Kind, Fun, Args);
+activity(_Kind, _Fun, _Args, Module) ->
+    abort({unsupported, Module, "call the access module's logic around the functions of mnemon"}).
 
 -spec abort(term()) -> no_return().
 abort(Reason) -> exit({aborted, Reason}).
@@ -164,15 +178,15 @@ abort(Reason) -> exit({aborted, Reason}).
 -spec is_transaction() -> boolean().
 is_transaction() -> mnemon_activity:is_transaction().
 
-%% Blocks no other transaction. The commit validates all reads instead.
--spec lock(tuple(), lock_kind()) -> [node()].
-lock({record, Tab, Key}, Lock) ->
-    _ = read(Tab, Key, Lock),
-    lock({table, Tab}, Lock);
-lock({table, Tab}, Lock) ->
-    [Node || mode(Tab, Lock) =:= transaction, {Node, _} <- mnemon_table:copies(mnemon_table:lookup(Tab))];
-lock(Target, _Lock) ->
-    abort({unsupported, Target}).
+-spec lock(tuple(), lock_kind() | load) -> [node() | tuple()].
+lock(Item, Kind) ->
+    case mnemon_activity:mode() of
+        transaction -> mnemon_locks:request(Item, Kind);
+        dirty -> []
+    end.
+
+-spec lock_table(table(), lock_kind() | load) -> [node() | tuple()].
+lock_table(Tab, Kind) -> lock({table, Tab}, Kind).
 
 -spec read_lock_table(table()) -> ok.
 read_lock_table(Tab) ->
@@ -321,7 +335,8 @@ dirty_delete(Oid) -> abort({bad_type, Oid}).
 dirty_delete(Tab, Key) -> mnemon_records:change(dirty, Tab, {delete, Key}).
 
 -spec dirty_update_counter({table(), term()}, integer()) -> integer().
-dirty_update_counter({Tab, Key}, Increment) -> dirty_update_counter(Tab, Key, Increment).
+dirty_update_counter({Tab, Key}, Increment) -> dirty_update_counter(Tab, Key, Increment);
+dirty_update_counter(Oid, _Increment) -> abort({bad_type, Oid}).
 
 -spec dirty_update_counter(table(), term(), integer()) -> integer().
 dirty_update_counter(Tab, Key, Increment) -> mnemon_records:update_counter(Tab, Key, Increment).
@@ -361,13 +376,20 @@ dirty_next(Tab, Key) -> mnemon_keys:step(dirty, Tab, next, [Key]).
 -spec dirty_prev(table(), term()) -> term().
 dirty_prev(Tab, Key) -> mnemon_keys:step(dirty, Tab, prev, [Key]).
 
+%% All records are in the first slot.
+-spec dirty_slot(table(), non_neg_integer()) -> [tuple()] | '$end_of_table'.
+dirty_slot(Tab, 0) -> dirty_select(Tab, [{'_', [], ['$_']}]);
+dirty_slot(Tab, Slot) when is_integer(Slot), Slot > 0 -> _ = mnemon_table:lookup(Tab), '$end_of_table';
+dirty_slot(Tab, Slot) -> abort({bad_type, Tab, Slot}).
+
 %%% Tables
 
 -spec create_table([{atom(), term()}]) -> result(ok).
-create_table(Options) when is_list(Options) ->
-    create_table(proplists:get_value(name, Options, []), proplists:delete(name, Options));
-create_table(Other) ->
-    {aborted, {badarg, Other}}.
+create_table(Options) ->
+    case is_list(Options) andalso lists:keytake(name, 1, Options) of
+        {value, {name, Tab}, Others} -> create_table(Tab, Others);
+        _ -> {aborted, {badarg, Options}}
+    end.
 
 -spec create_table(table(), [{atom(), term()}]) -> result(ok).
 create_table(Tab, Options) -> mnemon_schema:change(Tab, {create, Options}).
@@ -413,8 +435,10 @@ transform_table(Tab, Transform, Attributes, Name) ->
     mnemon_schema:change(Tab, {transform, Transform, #{attributes => Attributes, record_name => Name}}).
 
 -spec write_table_property(table(), tuple()) -> result(ok).
+write_table_property(Tab, Property) when tuple_size(Property) > 0 ->
+    mnemon_schema:change(Tab, {property, element(1, Property), [Property]});
 write_table_property(Tab, Property) ->
-    mnemon_schema:change(Tab, {property, element(1, Property), [Property]}).
+    {aborted, {bad_type, Tab, Property}}.
 
 -spec delete_table_property(table(), term()) -> result(ok).
 delete_table_property(Tab, Key) -> mnemon_schema:change(Tab, {property, Key, []}).
@@ -427,10 +451,95 @@ read_table_property(Tab, Key) ->
     end.
 
 -spec table_info(table(), atom()) -> term().
-table_info(Tab, Item) -> mnemon_table:info(Tab, Item).
+table_info(Tab, Item) -> mnemon_info:table(Tab, Item).
 
 -spec wait_for_tables([table()], timeout()) -> ok | {timeout, [table()]} | {error, term()}.
 wait_for_tables(Tabs, Timeout) -> mnemon_schema:wait(Tabs, Timeout).
+
+-spec change_table_frag(table(), term()) -> result(ok).
+change_table_frag(Tab, Change) -> mnemon_schema:change(Tab, {fragments, Change}).
+
+%%% Backups and text files
+
+-spec backup(term()) -> ok | {error, term()}.
+backup(Target) -> backup(Target, default).
+
+-spec backup(term(), module()) -> ok | {error, term()}.
+backup(Target, Module) -> mnemon_backup:write(Target, Module).
+
+-spec restore(term(), [{atom(), term()}]) -> result([table()]).
+restore(Source, Args) -> mnemon_restore:run(Source, Args).
+
+-spec traverse_backup(term(), term(), function(), term()) -> {ok, term()} | {error, term()}.
+traverse_backup(Source, Target, Fun, Acc) -> traverse_backup(Source, default, Target, default, Fun, Acc).
+
+-spec traverse_backup(term(), module(), term(), module(), function(), term()) -> {ok, term()} | {error, term()}.
+traverse_backup(Source, SourceModule, Target, TargetModule, Fun, Acc) ->
+    mnemon_backup:traverse(Source, SourceModule, Target, TargetModule, Fun, Acc).
+
+-spec load_textfile(file:name_all()) -> result(ok) | {error, term()}.
+load_textfile(File) -> mnemon_text:load(File).
+
+-spec dump_to_textfile(file:name_all()) -> ok | error | {error, term()}.
+dump_to_textfile(File) -> mnemon_text:dump(File).
+
+-spec activate_checkpoint(list()) -> {ok, term(), [node()]} | {error, term()}.
+activate_checkpoint(Args) -> mnemon_checkpoints:activate(Args).
+
+-spec deactivate_checkpoint(term()) -> ok | {error, term()}.
+deactivate_checkpoint(Name) -> mnemon_checkpoints:deactivate(Name).
+
+-spec backup_checkpoint(term(), term()) -> ok | {error, term()}.
+backup_checkpoint(Name, Target) -> backup_checkpoint(Name, Target, default).
+
+-spec backup_checkpoint(term(), term(), module()) -> ok | {error, term()}.
+backup_checkpoint(Name, Target, Module) -> mnemon_checkpoints:backup(Name, Target, Module).
+
+%% Moves the tables' replicas to disk, where they stay.
+-spec dump_tables([table()]) -> result(ok).
+dump_tables([]) ->
+    {atomic, ok};
+dump_tables([Tab | Tabs]) ->
+    case mnemon_schema:change(Tab, dump) of
+        {atomic, ok} -> dump_tables(Tabs);
+        Aborted -> Aborted
+    end;
+dump_tables(Other) ->
+    {aborted, {bad_type, Other}}.
+
+%%% Calls whose error names an alternative
+
+-spec install_fallback(term()) -> {error, unsupported()}.
+install_fallback(_Source) -> {error, {unsupported, fallbacks, "use restore/2, which needs no restart"}}.
+
+-spec install_fallback(term(), term()) -> {error, unsupported()}.
+install_fallback(Source, _Args) -> install_fallback(Source).
+
+%% There is never a fallback to remove.
+-spec uninstall_fallback() -> ok.
+uninstall_fallback() -> ok.
+
+-spec uninstall_fallback(list()) -> ok.
+uninstall_fallback(_Args) -> ok.
+
+-spec add_backend_type(atom(), module()) -> {aborted, unsupported()}.
+add_backend_type(_Alias, _Module) -> {aborted, {unsupported, backends, "use disc_only_copies for large tables"}}.
+
+-spec snmp_open_table(table(), list()) -> {aborted, unsupported()}.
+snmp_open_table(_Tab, _Struct) ->
+    {aborted, {unsupported, snmp, "write SNMP instrumentation functions that read an ordered_set"}}.
+
+-spec snmp_close_table(table()) -> {aborted, unsupported()}.
+snmp_close_table(Tab) -> snmp_open_table(Tab, []).
+
+-spec snmp_get_row(table(), [integer()]) -> no_return().
+snmp_get_row(Tab, _Index) -> exit(snmp_open_table(Tab, [])).
+
+-spec snmp_get_next_index(table(), [integer()]) -> no_return().
+snmp_get_next_index(Tab, Index) -> snmp_get_row(Tab, Index).
+
+-spec snmp_get_mnesia_key(table(), [integer()]) -> no_return().
+snmp_get_mnesia_key(Tab, Index) -> snmp_get_row(Tab, Index).
 
 %%% Events
 

@@ -9,9 +9,11 @@
 %% The conflicts after which a node runs the retry loop.
 -define(CONFLICTS_BEFORE_LOOP, 2).
 -define(MAX_PAUSE_MS, 128).
-%% The attempts of a transaction that may conflict with its own dirty writes every time.
--define(MAX_DIRTY_ATTEMPTS, 10).
--define(STATE, [?MODULE, mnemon_attempt, mnemon_writes]).
+%% The conflicts after which a transaction aborts if their cause is dirty writes, which no lock stops.
+-define(MAX_DIRTY_CONFLICTS, 10).
+%% A transaction whose failed attempt took this long locks what it reads. A retry loop would not wait for it.
+-define(SLOW_MS, 1000).
+-define(STATE, [?MODULE, mnemon_attempt, mnemon_locks, mnemon_writes]).
 
 -spec mode() -> mode().
 mode() ->
@@ -29,10 +31,7 @@ run(Kind, Fun, Args) when Kind =:= ets; Kind =:= async_dirty; Kind =:= sync_dirt
 run(Kind, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
     run({Kind, infinity}, Fun, Args);
 run({Kind, Retries}, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
-    case transaction(Fun, Args, Retries) of
-        {atomic, Result} -> Result;
-        Aborted -> exit(Aborted)
-    end;
+    value(transaction(Fun, Args, Retries));
 run(Kind, _Fun, _Args) ->
     {aborted, {bad_type, Kind}}.
 
@@ -57,21 +56,36 @@ transaction(Fun, Args, Retries) when
 ->
     case is_transaction() of
         true -> nested(Fun, Args);
-        false -> retry(Fun, Args, Retries, 1, none)
+        false -> outermost(Fun, Args, Retries, optimistic)
     end;
 transaction(Fun, Args, Retries) ->
     {aborted, {badarg, Fun, Args, Retries, mnemon}}.
 
-%% Runs a transaction that commits regardless of the enclosing one.
+%% Runs a dirty operation as a transaction, which ignores locks and commits regardless of the enclosing one.
 -spec separately(fun(() -> Result)) -> Result.
-separately(Fun) -> within(undefined, fun() -> run(transaction, Fun, []) end).
+separately(Fun) -> value(outermost(Fun, [], infinity, dirty)).
+
+value({atomic, Result}) -> Result;
+value(Aborted) -> exit(Aborted).
+
+outermost(Fun, Args, Retries, Locking) ->
+    within(transaction, fun() ->
+        mnemon_locks:start(Locking),
+        Outcome = retry(Fun, Args, Retries, 1, none),
+        mnemon_locks:finish(),
+        mnemon_system:count(case Outcome of {atomic, _} -> transaction_commits; _ -> transaction_failures end),
+        Outcome
+    end).
 
 retry(Fun, Args, Retries, Number, Open) ->
-    case within(transaction, fun() -> attempt(Fun, Args, Open) end) of
+    Started = erlang:monotonic_time(millisecond),
+    case attempt(Fun, Args, Open) of
         {conflict, _, Loop} when Retries =< 1 ->
             mnemon_attempt:close(Loop),
             {aborted, nomore};
         {conflict, Limit, Loop} ->
+            mnemon_system:count(transaction_restarts),
+            _ = erlang:monotonic_time(millisecond) - Started >= ?SLOW_MS andalso mnemon_locks:lock_all_reads(),
             retry(Fun, Args, decrement(min(Retries, Limit)), Number + 1, await_turn(Number, Loop));
         Outcome ->
             Outcome
@@ -96,16 +110,36 @@ attempt(Fun, Args, Open) ->
     mnemon_writes:start(),
     Outcome = outcome(fun() ->
         mnemon_app:check_running(),
+        mnemon_locks:begin_attempt(),
         Result = apply(Fun, Args),
         check_conflict(),
-        mnemon_attempt:commit(mnemon_writes:steps()),
+        commit(mnemon_writes:keys()),
         Result
     end),
     HasConflict = mnemon_attempt:has_conflict(),
-    Limit = case mnemon_attempt:has_changed_own_reads() of true -> ?MAX_DIRTY_ATTEMPTS; false -> infinity end,
+    Limit = case HasConflict andalso is_conflict_dirty() of true -> ?MAX_DIRTY_CONFLICTS; false -> infinity end,
     Loop = mnemon_attempt:finish(),
     mnemon_writes:finish(),
     case HasConflict of true -> {conflict, Limit, Loop}; false -> Outcome end.
+
+%% A transaction that has yielded to another one has no locks.
+is_conflict_dirty() ->
+    mnemon_locks:locks_all_reads() andalso mnemon_locks:has_locks() orelse mnemon_attempt:has_changed_own_reads().
+
+commit([]) ->
+    _ = mnemon_rpc:value(schema, mnemon_attempt:commit([])),
+    ok;
+commit([{First, _} | _] = Written) ->
+    case mnemon_attempt:commit(mnemon_writes:steps()) of
+        {ok, _} ->
+            lists:foreach(fun({Tab, Keys}) -> mnemon_mirror:refresh(Tab, Keys) end, Written),
+            Id = {tid, erlang:unique_integer([positive, monotonic]), self()},
+            mnemon_events:notify(activity, {mnesia_activity_event, {complete, Id}});
+        {error, {Reason, _} = Error} ->
+            %% Aborts with the name of a missing table, and renews the outdated definitions.
+            _ = [mnemon_table:fetch(Tab) || Reason =:= no_table orelse Reason =:= bad_record, {Tab, _} <- Written],
+            mnemon_rpc:fail(First, Error)
+    end.
 
 nested(Fun, Args) ->
     Savepoint = mnemon_writes:savepoint(),

@@ -1,22 +1,59 @@
-%% The application and its supervisor, which owns the cache of table definitions and node names.
+%% The application mnemon_client, its settings and its supervisors.
+%%
+%% The application's supervisor has one child, the client's. The application mnemon stops and restarts that
+%% child, because an application's callback cannot stop another application.
 -module(mnemon_app).
 -behaviour(application).
 -behaviour(supervisor).
 
--export([start/2, stop/1, init/1, is_running/0, check_running/0, running_on/1]).
+-export([start_both/1, stop_both/0, resume/0, suspend/0, setting/2, load/0]).
+-export([is_running/0, check_running/0, running_on/1]).
+-export([start/2, stop/1, init/1]).
 
 -define(ASK_MS, 2000).
+-define(ROOT, mnemon_root).
 
--spec start(application:start_type(), term()) -> {ok, pid()}.
-start(_Type, _Args) -> {ok, _} = supervisor:start_link({local, ?MODULE}, ?MODULE, []).
+-spec start_both([{atom(), term()}]) -> ok | {error, term()}.
+start_both(Settings) ->
+    load(),
+    application:set_env([{mnemon_client, Settings}]),
+    case resume() of
+        ok -> application:ensure_started(mnemon);
+        Error -> Error
+    end.
 
--spec stop(term()) -> ok.
-stop(_State) -> ok.
+-spec stop_both() -> stopped.
+stop_both() ->
+    _ = [application:stop(Name) || Name <- [mnemon, mnemon_client]],
+    stopped.
 
--spec init([]) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
-init([]) ->
-    mnemon_cache = ets:new(mnemon_cache, [named_table, public, {read_concurrency, true}]),
-    {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}}]}}.
+%% Starts the client, unless it is running.
+-spec resume() -> ok | {error, term()}.
+resume() ->
+    case application:ensure_started(mnemon_client) of
+        ok -> _ = supervisor:restart_child(?ROOT, client), ok;
+        Error -> Error
+    end.
+
+-spec suspend() -> ok.
+suspend() ->
+    _ = whereis(?ROOT) =/= undefined andalso supervisor:terminate_child(?ROOT, client),
+    ok.
+
+%% Makes the settings available. A program need not have a resource file for the application mnemon.
+-spec load() -> ok.
+load() ->
+    _ = application:load(mnemon_client),
+    _ = application:load(mnemon),
+    _ = application:load({application, mnemon, [{description, "Mnemon"}, {vsn, "0.1.0"}, {mod, {mnemon_alias, []}}]}),
+    ok.
+
+-spec setting(atom(), term()) -> term().
+setting(Name, Default) ->
+    case application:get_env(mnemon_client, Name) of
+        {ok, Value} -> Value;
+        undefined -> application:get_env(mnemon, Name, Default)
+    end.
 
 -spec is_running() -> boolean().
 is_running() -> whereis(?MODULE) =/= undefined.
@@ -24,8 +61,30 @@ is_running() -> whereis(?MODULE) =/= undefined.
 -spec check_running() -> true.
 check_running() -> is_running() orelse mnemon:abort({node_not_running, node()}).
 
-%% Those of the nodes on which this application runs.
+%% Those of the nodes on which the client runs.
 -spec running_on([node()]) -> [node()].
 running_on(Nodes) ->
     Replies = erpc:multicall(Nodes, ?MODULE, is_running, [], ?ASK_MS),
     [Node || {Node, {ok, true}} <- lists:zip(Nodes, Replies)].
+
+-spec start(application:start_type(), term()) -> {ok, pid()}.
+start(_Type, _Args) ->
+    load(),
+    {ok, _} = supervisor:start_link({local, ?ROOT}, ?MODULE, root).
+
+-spec stop(term()) -> ok.
+stop(_State) -> ok.
+
+-spec init(root | client | mirrors) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
+init(root) ->
+    {ok, {#{}, [supervisor(client, ?MODULE)]}};
+init(client) ->
+    _ = [ets:new(Name, [named_table, public, Type, {read_concurrency, true}, {write_concurrency, auto}])
+         || {Name, Type} <- [{mnemon_cache, set}, {mnemon_commit, set}, {mnemon_mirror, set}, {mnemon_locks, bag}]],
+    mnemon_commit:choose_client_id(),
+    {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}}, supervisor(mirrors, mnemon_mirrors)]}};
+init(mirrors) ->
+    {ok, {#{}, [#{id => {start}, start => {mnemon_mirror, start_all, []}, restart => temporary}]}}.
+
+supervisor(Role, Name) ->
+    #{id => Role, type => supervisor, start => {supervisor, start_link, [{local, Name}, ?MODULE, Role]}}.

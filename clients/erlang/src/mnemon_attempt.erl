@@ -4,18 +4,22 @@
 %% even after a nested abort. Each read is sent once while the attempt runs and once with the commit.
 %%
 %% After repeated conflicts, a node runs the retry loop of the transaction, and locks its rows if needed.
+%% A step that another transaction's explicit lock excludes takes the corresponding lock, and is sent again.
+%%
+%% Tables have their wire names here.
 -module(mnemon_attempt).
 
--export([start/1, finish/0, read/2, remember/3, recall/2, commit/1, has_conflict/0]).
--export([record_dirty_write/1, has_changed_own_reads/0, begin_retry/1, close/1]).
+-export([start/1, finish/0, id/0, read/2, remember/3, recall/2, commit/1, has_conflict/0, record_conflict/0]).
+-export([record_dirty_write/1, has_changed_own_reads/0, begin_retry/1, abandon/0, close/1]).
 -export_type([open/0]).
 
 %% An attempt that a node keeps open.
 -type open() :: none | {node(), binary()}.
 
 -record(attempt, {
+    id = make_ref() :: reference(),
     steps = [] :: [{atom(), term(), binary()}],
-    results = #{} :: #{{atom(), term()} => [tuple()]},
+    results = #{} :: #{{atom(), term()} => term()},
     open = none :: open(),
     %% Whether the open attempt belongs to a retry loop.
     is_retried = false :: boolean(),
@@ -49,15 +53,18 @@ begin_on(Nodes, Id) ->
         _ -> none
     end.
 
+-spec id() -> reference().
+id() -> (get(?MODULE))#attempt.id.
+
 -spec has_conflict() -> boolean().
 has_conflict() -> (get(?MODULE))#attempt.has_conflict.
 
 -spec record_dirty_write(atom()) -> ok.
 record_dirty_write(Tab) ->
     case get(?MODULE) of
-        #attempt{is_retried = true} = Attempt ->
+        #attempt{is_retried = true} ->
             %% The write could wait for the attempt's own locks.
-            store(abandon(Attempt)),
+            abandon(),
             record_dirty_write(Tab);
         #attempt{dirty_tables = Tabs} = Attempt -> store(Attempt#attempt{dirty_tables = Tabs#{Tab => true}});
         undefined -> ok
@@ -71,89 +78,86 @@ has_changed_own_reads() ->
 
 -spec read(atom(), term()) -> mnemon_rpc:reply().
 read(Tab, Request) ->
-    case get(?MODULE) of
-        #attempt{results = #{{Tab, Request} := Records}} ->
-            {ok, Records};
-        #attempt{steps = Steps} = Attempt ->
-            case send(Attempt, {Tab, Request}) of
-                {Sent, {ok, Records, Token}} ->
-                    store(Sent#attempt{steps = [{Tab, Request, Token} | Steps]}),
-                    remember(Tab, Request, Records),
-                    {ok, Records};
-                {#attempt{is_retried = true} = Sent, {error, {conflict, _}} = Error} ->
-                    store(Sent),
-                    record_conflict(Error);
-                {_, Error} ->
-                    store(abandon(Attempt)),
-                    record_conflict(Error)
-            end
+    case recall(Tab, Request) of
+        error ->
+            mnemon_locks:acquire_for(Tab, Request),
+            fetch(Tab, Request);
+        Cached ->
+            Cached
     end.
 
-%% Caches a result that follows from an earlier read.
--spec remember(atom(), term(), [tuple()]) -> ok.
-remember(Tab, Request, Records) ->
-    #attempt{results = Results} = Attempt = get(?MODULE),
-    store(Attempt#attempt{results = Results#{{Tab, Request} => Records}}).
+fetch(Tab, Request) ->
+    case {send(get(?MODULE), {Tab, Request}), get(?MODULE)} of
+        {{ok, Result, Token}, #attempt{steps = Steps} = Attempt} ->
+            store(Attempt#attempt{steps = [{Tab, Request, Token} | Steps]}),
+            remember(Tab, Request, Result),
+            {ok, Result};
+        {{error, {locked, Lock}}, _} ->
+            mnemon_locks:acquire(Lock),
+            fetch(Tab, Request);
+        {{error, {Reason, _}} = Error, #attempt{is_retried = IsRetried}} ->
+            _ = Reason =:= conflict andalso IsRetried orelse abandon(),
+            _ = Reason =:= conflict andalso record_conflict(),
+            Error
+    end.
 
--spec recall(atom(), term()) -> {ok, [tuple()]} | error.
+%% Caches a result that follows from earlier reads.
+-spec remember(atom(), term(), term()) -> ok.
+remember(Tab, Request, Result) ->
+    #attempt{results = Results} = Attempt = get(?MODULE),
+    store(Attempt#attempt{results = Results#{{Tab, Request} => Result}}).
+
+-spec recall(atom(), term()) -> {ok, term()} | error.
 recall(Tab, Request) -> maps:find({Tab, Request}, (get(?MODULE))#attempt.results).
 
-%% All reads saw one state, so an attempt without writes needs no validation.
--spec commit([{atom(), mnemon_writes:change()}]) -> ok.
+%% All reads saw one state, so an attempt without writes only has to check that it still has its locks.
+-spec commit([{atom(), mnemon_writes:change()}]) -> mnemon_rpc:reply().
 commit([]) ->
-    ok;
-commit([{First, _} | _] = Writes) ->
-    Attempt = get(?MODULE),
-    Steps = lists:reverse(Attempt#attempt.steps, Writes),
-    case record_conflict(send_commit(Attempt, Steps, Writes)) of
-        {ok, _} ->
-            mnemon_events:notify(activity, {mnesia_activity_event, {complete, transaction_id()}});
-        {error, {no_table, _}} ->
-            %% Aborts with the name of the missing table.
-            lists:foreach(fun mnemon_table:fetch/1, lists:usort([element(1, Step) || Step <- Steps])),
-            mnemon:abort({no_exists, First});
-        Error ->
-            mnemon_rpc:value(First, Error)
-    end.
-
-transaction_id() -> {tid, erlang:unique_integer([positive, monotonic]), self()}.
-
-send_commit(#attempt{is_retried = true, open = {Node, Id}} = Attempt, Steps, Writes) ->
-    {_, Reply} = mnemon_rpc:call([Node], write, {transaction_finish, Id, Writes}),
-    case mnemon_rpc:may_succeed_elsewhere(Reply) orelse is_not_open(Reply) of
-        true -> store(abandon(Attempt)), send_commit(get(?MODULE), Steps, Writes);
-        false -> Reply
+    case mnemon_locks:has_locks() of
+        true -> after_commit(mnemon_rpc:call(read, {transaction_commit, [], mnemon_locks:context()}), []);
+        false -> ok
     end;
-send_commit(#attempt{}, Steps, _Writes) ->
-    mnemon_rpc:call(write, {transaction_commit, Steps}).
+commit(Writes) ->
+    #attempt{steps = Reads, open = Open, is_retried = IsRetried} = get(?MODULE),
+    Loop = case IsRetried of true -> Open; false -> none end,
+    after_commit(mnemon_commit:send(lists:reverse(Reads, Writes), Writes, Loop), Writes).
 
-is_not_open({error, {not_open, _}}) -> true;
-is_not_open(_) -> false.
+after_commit({error, {locked, Lock}}, Writes) ->
+    mnemon_locks:acquire(Lock),
+    commit(Writes);
+after_commit({error, {Reason, _}} = Error, _Writes) ->
+    _ = Reason =:= lock_lost andalso mnemon_locks:lose(),
+    _ = Reason =:= conflict andalso record_conflict(),
+    Error;
+after_commit(Reply, _Writes) ->
+    Reply.
 
 send(#attempt{open = none, steps = Steps} = Attempt, Read) ->
     Id = mnemon_rpc:new_id(),
-    Request = {transaction_open, Id, lists:reverse(Steps), Read},
+    Request = {transaction_open, Id, lists:reverse(Steps), Read, mnemon_locks:context()},
     {Node, Reply} = mnemon_rpc:call(mnemon_rpc:configured(), read, Request),
-    {Attempt#attempt{open = {Node, Id}}, Reply};
-send(#attempt{open = {Node, Id}} = Attempt, Read) ->
+    store(Attempt#attempt{open = {Node, Id}}),
+    Reply;
+send(#attempt{open = {Node, Id}}, Read) ->
     %% If the node fails, the next one replies with not_open.
     Nodes = [Node | lists:delete(Node, mnemon_rpc:configured())],
-    {_, Reply} = mnemon_rpc:call(Nodes, read, {transaction_next, Id, [], Read}),
-    case is_not_open(Reply) of
-        true -> send(abandon(Attempt), Read);
-        false -> {Attempt, Reply}
+    case mnemon_rpc:call(Nodes, read, {transaction_next, Id, [], Read, mnemon_locks:context()}) of
+        {_, {error, {not_open, _}}} ->
+            abandon(),
+            send(get(?MODULE), Read);
+        {_, Reply} ->
+            Reply
     end.
 
-record_conflict({error, {conflict, _}} = Error) ->
-    store((get(?MODULE))#attempt{has_conflict = true}),
-    Error;
-record_conflict(Reply) ->
-    Reply.
+-spec record_conflict() -> ok.
+record_conflict() -> store((get(?MODULE))#attempt{has_conflict = true}).
 
-%% Releases the open attempt and its locks. The next read opens a new one.
-abandon(#attempt{open = Open} = Attempt) ->
+%% Releases the open attempt and the locks of its retry loop. The next read opens a new one.
+-spec abandon() -> ok.
+abandon() ->
+    #attempt{open = Open} = Attempt = get(?MODULE),
     close(Open),
-    Attempt#attempt{open = none, is_retried = false}.
+    store(Attempt#attempt{open = none, is_retried = false}).
 
 -spec close(open() | never) -> ok.
 close({Node, Id}) -> mnemon_rpc:cast(Node, {transaction_close, Id});

@@ -1,27 +1,7 @@
 %% The cluster's members, and the mapping between their Erlang names and their Mnemon names.
 -module(mnemon_cluster).
 
--export([info/1, members/1, candidates/0, is_member/1, is_standalone/0, to_member/1, to_node/1]).
-
--spec info(atom()) -> term().
-info(is_running) ->
-    case mnemon_app:is_running() of true -> yes; false -> no end;
-info(db_nodes) -> members(nodes) ++ mnemon_holders:all();
-info(running_db_nodes) -> members(running) ++ mnemon_app:running_on(mnemon_holders:all());
-info(extra_db_nodes) -> mnemon_rpc:configured();
-info(tables) -> [schema | mnemon_rpc:value(schema, mnemon_rpc:call(read, tables))];
-info(local_tables) ->
-    [schema | [Tab || #{name := Tab} = Def <- mnemon_table:available(), is_local(Def)]];
-info(subscribers) -> mnemon_events:subscribers(system);
-info(use_dir) -> false;
-%% Programs create this directory before they start. Nothing is stored in it.
-info(directory) -> filename:absname(application:get_env(mnesia, dir, "Mnesia." ++ atom_to_list(node())));
-info(all) ->
-    [{Item, info(Item)} || Item <- [db_nodes, directory, extra_db_nodes, is_running, local_tables,
-                                    running_db_nodes, subscribers, tables, use_dir]];
-info(Item) -> mnemon:abort({badarg, Item}).
-
-is_local(#{holders := Holders, has_members := HasMembers}) -> HasMembers orelse is_map_key(node(), Holders).
+-export([members/1, candidates/0, is_member/1, is_standalone/0, to_member/1, to_node/1]).
 
 %% All Mnemon nodes, or those that run.
 -spec members(nodes | running) -> [node()].
@@ -56,7 +36,7 @@ is_member(Node) when Node =:= node() ->
 is_member(Node) ->
     lists:member(Node, mnemon_rpc:configured()) orelse
         lists:member(to_member(Node), map_get(nodes, view())) andalso mnemon_app:running_on([Node]) =:= []
-        andalso not lists:member(Node, mnemon_holders:all()).
+        andalso not lists:member(Node, mnemon_nodes:all()).
 
 -spec is_standalone() -> boolean().
 is_standalone() -> map_get(name, view()) =:= nil.

@@ -1,5 +1,8 @@
 %% Reads a table page by page, for folds and for select with a continuation. The node keeps no state
 %% between pages. A cursor includes the writes that its transaction made before it was opened.
+%%
+%% A transaction validates only the keys on the pages of a set or bag. Its cursor therefore ends with a search
+%% of the whole table, which finds the keys that the pages have missed.
 -module(mnemon_cursor).
 
 -export([select/4, continue/2, fold/5]).
@@ -7,88 +10,113 @@
 
 -define(PAGE_KEYS, 256).
 
--record(cursor, {
-    mode :: mnemon_activity:mode(),
+%% Libraries recognise a continuation by this name and size.
+-record(mnesia_select, {
     definition :: mnemon_table:definition(),
+    %% The transaction in which the cursor was opened.
+    activity :: dirty | reference(),
     spec :: ets:match_spec(),
     limit :: pos_integer(),
-    direction = next :: next | prev,
+    %% The direction, and the number of keys on the next page.
+    paging = {next, ?PAGE_KEYS} :: {next | prev, pos_integer()},
     from = [] :: [term()] | done,
     results = [] :: list(),
-    %% The transaction's changes, and the IDs of the changed keys that have not been reached, in order.
     changes = #{} :: map(),
-    written = [] :: [term()]
+    %% In an ordered_set, the IDs of the changed keys that are still ahead. Otherwise, those of all visited keys.
+    keys = [] :: [term()]
 }).
--opaque cursor() :: #cursor{}.
+-opaque cursor() :: #mnesia_select{}.
 -type chunk() :: {list(), cursor()} | '$end_of_table'.
 
 -spec select(mnemon_activity:mode(), atom(), ets:match_spec(), pos_integer()) -> chunk().
 select(Mode, Tab, Spec, Limit) when is_integer(Limit), Limit > 0 ->
-    Def = mnemon_table:lookup(Tab),
-    _ = mnemon_search:compile(Tab, Spec),
-    Cursor = #cursor{mode = Mode, definition = Def, spec = Spec, limit = Limit},
-    case mnemon_search:plan(Def, Spec) of
+    #{type := Type} = Def = mnemon_table:lookup(Tab),
+    Cursor = #mnesia_select{definition = Def, activity = activity(Mode), spec = Spec, limit = Limit,
+                            paging = {next, min(Limit, ?PAGE_KEYS)}},
+    IsLocal = Mode =:= dirty andalso mnemon_mirror:read(Tab, fun(_) -> true end) =/= none,
+    case not IsLocal andalso mnemon_search:plan(Def, Spec) of
         scan when Mode =:= dirty ->
             next(Cursor);
-        scan when map_get(type, Def) =:= ordered_set ->
+        scan ->
             Changes = mnemon_writes:changes(Def),
-            next(Cursor#cursor{changes = Changes, written = lists:sort(maps:keys(Changes))});
+            Ahead = [Id || Type =:= ordered_set, Id <- lists:sort(maps:keys(Changes))],
+            next(Cursor#mnesia_select{changes = Changes, keys = Ahead});
         _ ->
-            chunk(mnemon_search:select(Mode, Tab, Spec), Cursor#cursor{from = done})
+            next(Cursor#mnesia_select{from = done, results = mnemon_search:select(Mode, Tab, Spec)})
     end;
 select(_Mode, Tab, Spec, Limit) ->
     mnemon:abort({badarg, [Tab, Spec, Limit]}).
 
 -spec continue(mnemon_activity:mode(), cursor() | '$end_of_table') -> chunk().
-continue(_Mode, '$end_of_table') -> '$end_of_table';
-continue(Mode, #cursor{mode = Mode} = Cursor) -> next(Cursor);
-continue(_Mode, #cursor{}) -> mnemon:abort(wrong_transaction);
-continue(_Mode, Other) -> mnemon:abort({badarg, Other}).
+continue(_Mode, '$end_of_table') ->
+    '$end_of_table';
+continue(dirty, #mnesia_select{} = Cursor) ->
+    next(Cursor#mnesia_select{activity = dirty});
+continue(transaction, #mnesia_select{activity = Activity} = Cursor) ->
+    Activity =:= activity(transaction) orelse mnemon:abort(wrong_transaction),
+    next(Cursor);
+continue(_Mode, Other) ->
+    mnemon:abort({badarg, Other}).
+
+activity(dirty) -> dirty;
+activity(transaction) -> mnemon_attempt:id().
 
 -spec fold(mnemon_activity:mode(), fun((tuple(), Acc) -> Acc), Acc, atom(), next | prev) -> Acc.
 fold(dirty, Fun, Acc, Tab, Direction) ->
-    Cursor = #cursor{mode = dirty, definition = mnemon_table:lookup(Tab), spec = [{'_', [], ['$_']}],
-                     limit = ?PAGE_KEYS, direction = Direction},
-    fold_chunks(Fun, Acc, next(Cursor));
+    case mnemon_mirror:read(Tab, fun ets:tab2list/1) of
+        {ok, Records} ->
+            fold_list(Direction, Fun, Acc, Records);
+        none ->
+            Cursor = #mnesia_select{definition = mnemon_table:lookup(Tab), activity = dirty, spec = [{'_', [], ['$_']}],
+                                    limit = ?PAGE_KEYS, paging = {Direction, ?PAGE_KEYS}},
+            fold_chunks(Fun, Acc, next(Cursor))
+    end;
 fold(transaction, Fun, Initial, Tab, Direction) ->
     Def = mnemon_table:lookup(Tab),
     Written = maps:from_keys(maps:keys(mnemon_writes:changes(Def)), []),
     Rows = lists:keysort(1, maps:to_list(maps:merge(Written, mnemon_records:stored_rows(Def)))),
     %% Fun may change keys that are yet to be visited, so apply the writes as late as possible.
-    Visit = fun({Id, Row}, Acc) ->
-        mnemon_attempt:remember(Tab, {read, Id}, Row),
-        lists:foldl(Fun, Acc, mnemon_records:visible(transaction, Def, Id, Row))
-    end,
-    case Direction of
-        next -> lists:foldl(Visit, Initial, Rows);
-        prev -> lists:foldr(Visit, Initial, Rows)
-    end.
+    Visit = fun({Id, Row}, Acc) -> lists:foldl(Fun, Acc, mnemon_records:visible(transaction, Def, Id, Row)) end,
+    fold_list(Direction, Visit, Initial, Rows).
+
+fold_list(next, Fun, Acc, List) -> lists:foldl(Fun, Acc, List);
+fold_list(prev, Fun, Acc, List) -> lists:foldr(Fun, Acc, List).
 
 fold_chunks(_Fun, Acc, '$end_of_table') -> Acc;
 fold_chunks(Fun, Acc, {Records, Cursor}) -> fold_chunks(Fun, lists:foldl(Fun, Acc, Records), next(Cursor)).
 
-next(#cursor{results = [_ | _] = Results, limit = Limit} = Cursor) ->
+next(#mnesia_select{results = Results, limit = Limit, from = From} = Cursor) ->
     Chunk = lists:sublist(Results, Limit),
-    {Chunk, Cursor#cursor{results = lists:nthtail(length(Chunk), Results)}};
-next(#cursor{from = done}) ->
-    '$end_of_table';
-next(#cursor{mode = Mode, definition = Def, direction = Direction, from = From} = Cursor) ->
-    Stored = mnemon_records:stored(Mode, Def, {page, Direction, From, ?PAGE_KEYS}),
-    To = case Stored =:= [] of
-        true -> done;
-        false -> [element(2, lists:last(Stored))]
-    end,
-    {Records, Rest} = merge(Stored, Cursor#cursor{from = To}),
-    chunk(ets:match_spec_run(Records, ets:match_spec_compile(Cursor#cursor.spec)), Rest).
+    if
+        Chunk =:= [], From =:= done -> '$end_of_table';
+        From =:= done; length(Chunk) =:= Limit; length(Chunk) >= ?PAGE_KEYS ->
+            {Chunk, Cursor#mnesia_select{results = lists:nthtail(length(Chunk), Results)}};
+        true ->
+            {Records, Rest} = read_page(Cursor),
+            Compiled = mnemon_search:compile(map_get(name, Cursor#mnesia_select.definition), Cursor#mnesia_select.spec),
+            next(Rest#mnesia_select{results = Results ++ ets:match_spec_run(Records, Compiled)})
+    end.
 
-chunk(Results, Cursor) -> next(Cursor#cursor{results = Results}).
+read_page(#mnesia_select{definition = Def, activity = Activity, paging = {Direction, Count}, from = From} = Cursor) ->
+    {Mode, Verb} = case Activity of dirty -> {dirty, page}; _ -> {transaction, partial_page} end,
+    Request = fun(Filter) -> {Verb, Direction, From, Count, Filter} end,
+    Stored = mnemon_search:filtered(Mode, Def, Cursor#mnesia_select.spec, Request),
+    To = case Stored of [] -> done; _ -> [element(2, lists:last(Stored))] end,
+    merge(Stored, Cursor#mnesia_select{from = To, paging = {Direction, min(4 * Count, ?PAGE_KEYS)}}).
 
-merge(Stored, #cursor{written = []} = Cursor) ->
+merge(Stored, #mnesia_select{activity = dirty} = Cursor) ->
     {Stored, Cursor};
-merge(Stored, #cursor{definition = #{type := Type} = Def, from = To, changes = Changes} = Cursor) ->
-    IsDue = fun(Id) -> To =:= done orelse [Id] =< To end,
-    {Due, Later} = lists:splitwith(IsDue, Cursor#cursor.written),
+merge(Stored, #mnesia_select{definition = #{type := ordered_set} = Def, from = To, keys = Written} = Cursor) ->
+    {Due, Later} = lists:splitwith(fun(Id) -> To =:= done orelse [Id] =< To end, Written),
     Rows = maps:merge(maps:from_keys(Due, []), mnemon_records:by_key(Def, Stored)),
-    Records = [Record || {Id, Row} <- lists:keysort(1, maps:to_list(Rows)),
-                         Record <- mnemon_writes:replay({Type, maps:get(Id, Changes, [])}, Row)],
-    {Records, Cursor#cursor{written = Later}}.
+    {changed(Rows, Cursor), Cursor#mnesia_select{keys = Later}};
+merge([], #mnesia_select{definition = Def, spec = Spec, changes = Changes, keys = Reached} = Cursor) ->
+    Stored = mnemon_records:by_key(Def, mnemon_search:superset(transaction, Def, Spec)),
+    {changed(maps:without(Reached, maps:merge(maps:from_keys(maps:keys(Changes), []), Stored)), Cursor), Cursor};
+merge(Stored, #mnesia_select{definition = Def, keys = Reached} = Cursor) ->
+    Rows = mnemon_records:by_key(Def, Stored),
+    {changed(Rows, Cursor), Cursor#mnesia_select{keys = maps:keys(Rows) ++ Reached}}.
+
+changed(Rows, #mnesia_select{definition = #{type := Type}, changes = Changes}) ->
+    [Record || {Id, Row} <- lists:keysort(1, maps:to_list(Rows)),
+               Record <- mnemon_writes:replay({Type, maps:get(Id, Changes, [])}, Row)].

@@ -1,7 +1,9 @@
 %% Polls the nodes for the events of one subscription, and delivers them in Mnesia's form.
 -module(mnemon_feed).
 
--export([open/2]).
+-export([open/2, subscribe/1, next_events/2]).
+
+-type session() :: {node(), binary()}.
 
 -define(PAUSE_MS, 500).
 %% Polling pauses while the subscriber has more unread messages than this.
@@ -12,42 +14,66 @@
 open(activity, _Pid) ->
     fun() -> timer:sleep(infinity) end;
 open(system, Pid) ->
-    Running = mnemon_cluster:members(running),
-    fun() -> watch_nodes(Pid, Running) end;
+    watch(fun running_nodes/1, fun(Verb, Node) ->
+        Pid ! {mnesia_system_event, {case Verb of write -> mnesia_up; delete -> mnesia_down end, Node}}
+    end);
+open({table, schema, Detail}, Pid) ->
+    watch(fun(Before) -> try mnemon_table:names() catch exit:{aborted, _} -> Before end end, fun(Verb, Tab) ->
+        Options = try mnemon_backup:options(mnemon_table:describe(Tab)) catch exit:{aborted, _} -> [{name, Tab}] end,
+        Pid ! message(Detail, schema, {Verb, {schema, Tab, Options}}, [], 0)
+    end);
 open({table, Tab, Detail}, Pid) ->
-    Def = mnemon_table:fetch(Tab),
-    Session = subscribe(Tab),
+    _ = mnemon_table:fetch(Tab),
+    Def = mnemon_table:lookup(Tab),
+    Session = subscribe(Def),
     fun() -> poll(Session, Def, Detail, Pid) end.
 
-watch_nodes(Pid, Before) ->
-    timer:sleep(?PAUSE_MS),
-    Now = try mnemon_cluster:members(running) catch exit:{aborted, _} -> [] end,
-    _ = [Pid ! {mnesia_system_event, {mnesia_down, Node}} || Node <- Before -- Now],
-    _ = [Pid ! {mnesia_system_event, {mnesia_up, Node}} || Node <- Now -- Before],
-    is_process_alive(Pid) andalso watch_nodes(Pid, Now).
+%% Reports the elements that join or leave a list. List receives its previous result.
+watch(List, Report) ->
+    Initial = List([]),
+    fun() -> watch(List, Report, Initial) end.
 
-subscribe(Tab) ->
+-spec watch(fun((list()) -> list()), fun((write | delete, term()) -> term()), list()) -> no_return().
+watch(List, Report, Before) ->
+    timer:sleep(?PAUSE_MS),
+    Now = List(Before),
+    _ = [Report(delete, Element) || Element <- Before -- Now],
+    _ = [Report(write, Element) || Element <- Now -- Before],
+    watch(List, Report, Now).
+
+%% The application nodes are checked even while the cluster cannot list them.
+running_nodes(Before) ->
+    Applications = try mnemon_nodes:all() catch exit:{aborted, _} -> Before -- mnemon_rpc:configured() end,
+    Members = try mnemon_cluster:members(running) catch exit:{aborted, _} -> [] end,
+    mnemon_app:running_on(Applications -- [node()]) ++ Members.
+
+-spec subscribe(mnemon_table:definition()) -> session().
+subscribe(#{name := Tab, wire := Wire}) ->
     Id = mnemon_rpc:new_id(),
-    {Node, Reply} = mnemon_rpc:call(mnemon_rpc:configured(), read, {subscribe, Tab, Id}),
+    {Node, Reply} = mnemon_rpc:call(mnemon_rpc:configured(), read, {subscribe, Wire, Id}),
     ok = mnemon_rpc:value(Tab, Reply),
     {Node, Id}.
 
-poll({Node, Id} = Session, #{name := Tab} = Known, Detail, Pid) ->
+%% If the node fails, the next one replies with not_open.
+-spec next_events(session(), mnemon_table:definition()) -> mnemon_rpc:reply().
+next_events({Node, Id}, #{wire := Wire}) ->
+    element(2, mnemon_rpc:call([Node | lists:delete(Node, mnemon_rpc:configured())], read, {events, Wire, Id})).
+
+poll(Session, #{name := Tab} = Known, Detail, Pid) ->
     await_capacity(Pid),
-    %% If the node fails, the next one replies with not_open.
-    case mnemon_rpc:call([Node | lists:delete(Node, mnemon_rpc:configured())], read, {events, Tab, Id}) of
-        {_, {ok, []}} ->
+    case next_events(Session, Known) of
+        {ok, []} ->
             poll(Session, Known, Detail, Pid);
-        {_, {ok, Events}} ->
+        {ok, Events} ->
             Def = try mnemon_table:lookup(Tab) catch exit:{aborted, _} -> Known end,
             _ = [Pid ! Message || Event <- Events, Message <- messages(Def, Detail, Event)],
             poll(Session, Def, Detail, Pid);
-        {_, {error, _}} ->
+        {error, _} ->
             resume(Known, Detail, Pid)
     end.
 
 resume(#{name := Tab} = Def, Detail, Pid) ->
-    try subscribe(Tab) of
+    try subscribe(Def) of
         Session ->
             Pid ! lagged(Tab),
             poll(Session, Def, Detail, Pid)
@@ -75,10 +101,8 @@ messages(#{name := Tab} = Def, Detail, {cleared, Clock}) ->
     [message(Detail, schema, Change, [], Clock) || Change <- [{delete, {schema, Tab}}, {write, {schema, Tab, Options}}]];
 messages(#{name := Tab, type := Type} = Def, Detail, {changed, Clock, Before, After}) ->
     %% As in Mnesia, only detailed events use the record name.
-    [Old, New] = case Detail of
-        simple -> [Before, After];
-        detailed -> [mnemon_table:from_wire(Def, Records) || Records <- [Before, After]]
-    end,
+    Named = case Detail of simple -> Def#{record_name := Tab}; detailed -> Def end,
+    [Old, New] = [mnemon_table:from_wire(Named, Records) || Records <- [Before, After]],
     [message(Detail, Tab, Change, Old, Clock) || Change <- changes(Tab, Type, Old, New)].
 
 changes(Tab, _Type, [Record | _], []) -> [{delete, {Tab, element(2, Record)}}];

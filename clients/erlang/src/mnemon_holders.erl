@@ -9,7 +9,7 @@
 %% it. Its last holders stay listed, and only their withdrawal can finish an interrupted drop.
 -module(mnemon_holders).
 
--export([place/3, add/3, change_type/3, remove/2, add_members/1, check_replicas/2, withdraw/1, all/0]).
+-export([place/3, admit/2, add/3, change_type/3, remove/2, add_members/1, check_replicas/2, withdraw/1, update/2]).
 
 -type holders() :: #{node() => mnemon:storage_type()}.
 -type replica() :: {binary() | nil, ram | disc | disc_only}.
@@ -22,14 +22,15 @@
 place(_Tab, Holders, Named) when map_size(Holders) =:= 0 ->
     Named;
 place(Tab, Holders, Named) ->
-    lists:foreach(fun(Node) -> check_known(Tab, Node) end, maps:keys(Holders)),
+    admit(Tab, Holders),
     Storage = storage(Holders),
     [{Name, at_least(Storage, Own)} || {Name, Own} <- Named] ++
         [{Name, Storage} || Name <- choose(map_size(Holders), Named)].
 
 -spec add(atom(), node(), mnemon:storage_type()) -> ok.
 add(Tab, Node, Type) ->
-    check_known(Tab, Node),
+    _ = mnemon_options:storage(Type),
+    admit(Tab, #{Node => Type}),
     update(Tab, fun(#{holders := Holders} = Def) ->
         is_map_key(Node, Holders) andalso mnemon:abort({already_exists, Tab, Node}),
         provide(Def#{holders := Holders#{Node => Type}})
@@ -38,11 +39,14 @@ add(Tab, Node, Type) ->
 %% A node without a copy becomes a holder if it reads the replicas of Mnemon nodes as its own.
 -spec change_type(atom(), node(), mnemon:storage_type()) -> ok.
 change_type(Tab, Node, Type) ->
+    _ = mnemon_options:storage(Type),
     update(Tab, fun(#{holders := Holders} = Def) ->
-        case mnemon_table:storage_type(Def, Node) of
+        case mnemon_info:storage_type(Def, Node) of
             unknown -> mnemon:abort({badarg, Tab, unknown});
             Type -> mnemon:abort({already_exists, Tab, Node, Type});
-            _ -> provide(Def#{holders := Holders#{Node => Type}})
+            _ ->
+                admit(Tab, #{Node => Type}),
+                provide(Def#{holders := Holders#{Node => Type}})
         end
     end).
 
@@ -77,10 +81,6 @@ withdraw(Nodes) ->
     ],
     ok.
 
-%% The holders of all tables that are available.
--spec all() -> [node()].
-all() -> lists:usort([Node || #{holders := Holders} <- mnemon_table:available(), Node <- maps:keys(Holders)]).
-
 without(Nodes, #{name := Tab, holders := Holders, has_members := HasMembers} = Def) ->
     case maps:without(Nodes, Holders) of
         %% The table was recreated meanwhile.
@@ -92,22 +92,30 @@ without(Nodes, #{name := Tab, holders := Holders, has_members := HasMembers} = D
 check_open(#{name := Tab, is_dropping := true}) -> mnemon:abort({no_exists, Tab});
 check_open(Def) -> Def.
 
-%% A misspelt or unconfigured Mnemon node must not become a holder.
-check_known(Tab, Node) ->
-    IsApplication = fun() -> net_adm:ping(Node) =:= pong andalso not mnemon_rpc:is_usable(Node) end,
-    Node =:= node() orelse IsApplication() orelse lists:member(Node, all()) orelse
-        mnemon:abort({not_active, Tab, Node}).
+%% Lists future holders as application nodes. A misspelt or unconfigured Mnemon node must not become one.
+-spec admit(atom(), holders()) -> ok.
+admit(Tab, Holders) ->
+    IsKnown = fun(Node) ->
+        Node =:= node() orelse net_adm:ping(Node) =:= pong andalso not mnemon_rpc:is_usable(Node) orelse
+            lists:member(Node, mnemon_nodes:all())
+    end,
+    _ = [mnemon:abort({not_active, Tab, Node}) || Node <- maps:keys(Holders), not IsKnown(Node)],
+    mnemon_nodes:admit(Holders).
 
 %% Replaces the annotation if it is unchanged, and starts again if another client was faster.
+-spec update(atom(), fun((mnemon_table:definition()) -> mnemon_table:definition())) -> ok.
 update(Tab, Change) -> update(Tab, Change, ?ATTEMPTS).
 
 update(Tab, Change, Attempts) ->
-    #{annotation := Old} = Def = mnemon_table:describe(Tab),
+    #{wire := Wire, annotation := Old, holders := Before} = Def = mnemon_table:describe(Tab),
     try
-        New = Change(Def),
-        _ = New =:= Def orelse request(Tab, {change_table_annotation, Tab, Old, mnemon_table:annotation(New)}),
-        _ = map_get(is_dropping, New) andalso request(Tab, {delete_table, Tab}),
-        ok
+        #{holders := After, is_dropping := IsDropping} = New = Change(Def),
+        Annotation = case New of Def -> Old; _ -> mnemon_table:annotation(New) end,
+        _ = New =:= Def orelse request(Tab, {change_table_annotation, Wire, Old, Annotation}),
+        %% With the annotation, this cannot drop a new table of the same name.
+        _ = IsDropping andalso request(Tab, {delete_table, Wire, Annotation}),
+        Withdrawn = case IsDropping of true -> all; false -> maps:keys(Before) -- maps:keys(After) end,
+        mnemon_local_content:drop(Def, Withdrawn)
     catch
         throw:{refused, {Code, _} = Reason} ->
             Layout = fun(Of) -> maps:with([annotation, replicas], Of) end,
@@ -125,12 +133,13 @@ request(Tab, Request) ->
     end.
 
 %% Gives the table the replicas that its holders need, and returns the definition.
-provide(#{name := Tab, holders := Holders, has_members := HasMembers, replicas := Replicas} = Def) ->
+provide(#{name := Tab, wire := Wire, holders := Holders, has_members := HasMembers, replicas := Replicas} = Def) ->
     _ = check_open(Def),
     Storage = storage(Holders),
     Wanted = fun(Own) when HasMembers; Storage =:= ram -> at_least(Storage, Own); (_) -> Storage end,
-    _ = [request(Tab, {change_table_copy_type, Tab, Name, Wanted(Own)}) || {Name, Own} <- Replicas, Wanted(Own) =/= Own],
-    _ = [request(Tab, {add_table_copy, Tab, Name, Storage}) || Name <- choose(map_size(Holders), Replicas)],
+    _ = [request(Tab, {change_table_copy_type, Wire, Name, Wanted(Own)})
+         || {Name, Own} <- Replicas, Wanted(Own) =/= Own],
+    _ = [request(Tab, {add_table_copy, Wire, Name, Storage}) || Name <- choose(map_size(Holders), Replicas)],
     Def.
 
 storage(Holders) ->

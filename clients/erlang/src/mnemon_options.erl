@@ -1,23 +1,28 @@
 %% Validates the options of create_table, and translates them for the node.
 -module(mnemon_options).
 
--export([translate/2, storage/1]).
+-export([translate/2, check/2, storage/1]).
 
 -define(TYPES, [ram_copies, disc_copies, disc_only_copies]).
 -define(FORWARDED, [type, access_mode, load_order, copies, storage, durability, consistency, ttl_ms, max_entries,
                     max_bytes, unique]).
 
 -spec translate(atom(), list()) -> map().
-translate(Tab, Options) ->
+translate(Tab, Options) when is_list(Options) ->
     lists:foreach(fun(Option) -> check(Tab, Option) end, Options),
-    Defaults = #{attributes => [key, val], index => [], record_name => Tab, user_properties => []},
-    Def = maps:merge(Defaults, maps:from_list(Options)),
-    #{index := Indexed, user_properties := Properties} = Def,
-    {Placement, Holders} = copies(Tab, Def),
-    maps:merge(maps:with([attributes | ?FORWARDED], Def), Placement#{
-        index => [index(Tab, Def, Attribute) || Attribute <- Indexed],
-        annotation => mnemon_table:annotation(maps:merge(Def#{user_properties := lists:sort(Properties)}, Holders))
-    }).
+    Cookie = {{os:system_time(), erlang:unique_integer(), 1}, node()},
+    Defaults = #{attributes => [key, val], index => [], record_name => Tab, user_properties => [], cookie => Cookie},
+    #{attributes := Attributes, user_properties := Properties} = Def = maps:merge(Defaults, maps:from_list(Options)),
+    Indexed = [index(Tab, Def, Attribute) || Attribute <- map_get(index, Def)],
+    {Placement, Annotated} = copies(Tab, Def),
+    {Sorted, Names} = {lists:sort(Properties), mnemon_names:replaced(Tab, Attributes)},
+    maps:merge(maps:with(?FORWARDED, Def), Placement#{
+        attributes => lists:map(fun mnemon_names:attribute/1, Attributes),
+        index => lists:usort(Indexed),
+        annotation => mnemon_table:annotation(maps:merge(Def, Annotated#{user_properties => Sorted, names => Names}))
+    });
+translate(Tab, Options) ->
+    mnemon:abort({badarg, Tab, Options}).
 
 -spec storage(term()) -> ram | disc | disc_only.
 storage(ram_copies) -> ram;
@@ -25,9 +30,11 @@ storage(disc_copies) -> disc;
 storage(disc_only_copies) -> disc_only;
 storage(Other) -> mnemon:abort({badarg, Other}).
 
+-spec check(atom(), term()) -> ok.
 check(Tab, {Name, Value} = Option) ->
     case is_valid(Name, Value) of
         true -> ok;
+        false when Name =:= snmp -> exit(mnemon:snmp_open_table(Tab, []));
         false -> mnemon:abort({bad_type, Tab, Option});
         unknown -> mnemon:abort({badarg, Tab, Name})
     end;
@@ -35,14 +42,15 @@ check(Tab, Option) ->
     mnemon:abort({badarg, Tab, Option}).
 
 is_valid(type, Type) -> lists:member(Type, [set, ordered_set, bag]);
-is_valid(attributes, Names) -> is_list_of(fun is_atom/1, Names) andalso length(Names) >= 2;
+is_valid(attributes, Names) ->
+    is_list_of(fun is_atom/1, Names) andalso length(Names) >= 2 andalso lists:uniq(Names) =:= Names;
 is_valid(record_name, Name) -> is_atom(Name);
 is_valid(access_mode, Mode) -> Mode =:= read_only orelse Mode =:= read_write;
-is_valid(user_properties, Properties) -> is_list_of(fun is_tuple/1, Properties);
-is_valid(majority, Flag) -> is_boolean(Flag);
-is_valid(local_content, Flag) -> Flag =:= false;
-is_valid(Name, List) when Name =:= index; Name =:= storage_properties -> is_list(List);
-is_valid(Name, List) when Name =:= snmp; Name =:= frag_properties -> List =:= [];
+is_valid(user_properties, Properties) -> is_list_of(fun(Of) -> is_tuple(Of) andalso Of =/= {} end, Properties);
+is_valid(Name, Flag) when Name =:= majority; Name =:= local_content -> is_boolean(Flag);
+is_valid(load_order, Order) -> is_integer(Order);
+is_valid(Name, List) when Name =:= index; Name =:= storage_properties; Name =:= frag_properties -> is_list(List);
+is_valid(snmp, List) -> List =:= [];
 is_valid(Name, Value) ->
     case lists:member(Name, ?TYPES) of
         true -> is_list_of(fun is_atom/1, Value);
@@ -58,7 +66,9 @@ index(Tab, #{attributes := Attributes} = Def, Attribute) ->
     Pos > 2 andalso Pos =< length(Attributes) + 1 orelse mnemon:abort({bad_type, Tab, {index, [Pos]}}),
     mnemon_table:attribute(Def, Pos).
 
-%% Returns the options for the node, and the fields of the annotation that describe the holders.
+%% Returns the options for the node, and the fields of the annotation that describe the copies.
+copies(Tab, #{frag_properties := [_ | _] = Properties}) ->
+    mnemon_fragments:placement(Tab, Properties);
 copies(Tab, Def) ->
     case [{Type, Node} || Type <- ?TYPES, Node <- maps:get(Type, Def, [])] of
         [] when is_map_key(copies, Def); is_map_key(storage, Def) -> {#{}, #{}};

@@ -1,6 +1,6 @@
 %% Sends each request to the first configured node that can serve it.
 %%
-%% A change that may have reached a node is never sent again. A node that fails to reply, or has no
+%% A change that may have reached a node is not sent again. A node that fails to reply, or has no
 %% quorum, is tried last until a background probe finds it in a majority.
 -module(mnemon_rpc).
 
@@ -8,7 +8,8 @@
 -export([may_succeed_elsewhere/1, has_majority/1, is_usable/1, check/1, fail/2]).
 -export_type([reply/0]).
 
--type kind() :: read | write | schema.
+%% A read is safe to repeat. A commit is a write whose outcome other nodes can report.
+-type kind() :: read | write | commit | schema.
 -type reply() :: ok | {ok, term()} | {ok, term(), binary()} | {error, {atom(), term()}}.
 
 %% Longer than a node waits for a quorum.
@@ -17,7 +18,7 @@
 
 -spec configured() -> [node(), ...].
 configured() ->
-    case application:get_env(mnemon_client, nodes, []) of
+    case mnemon_app:setting(nodes, []) of
         [_ | _] = Nodes -> Nodes;
         Other -> mnemon:abort({bad_config, nodes, Other})
     end.
@@ -82,31 +83,44 @@ may_succeed_elsewhere(_) ->
 
 call_node(Node, Kind, Request, HasOthers) ->
     case lists:member(Node, nodes(connected)) orelse net_kernel:connect_node(Node) of
-        true -> await(Node, gen_server:send_request({mnemon, Node}, Request), Kind, HasOthers, deadline());
-        _ -> lost(Node, read)
+        true ->
+            %% With a new reference, the compiler lets `receive' skip the older messages in the mailbox.
+            Ref = monitor(process, {mnemon, Node}, [{alias, demonitor}]),
+            _ = erlang:send({mnemon, Node}, {'$gen_call', {self(), [alias | Ref]}, Request}, [noconnect]),
+            await(Ref, {Node, Kind, HasOthers}, deadline());
+        _ ->
+            lost(Node, read)
+    end.
+
+await(Ref, {Node, Kind, _} = Call, Deadline) ->
+    receive
+        {[alias | Ref], Reply} ->
+            demonitor(Ref, [flush]),
+            Reply;
+        {'DOWN', Ref, _, _, _} ->
+            lost(Node, Kind)
+    after ?PROBE_MS ->
+        case next_deadline(Call, Deadline) of
+            none ->
+                demonitor(Ref, [flush]),
+                receive {[alias | Ref], Late} -> Late after 0 -> lost(Node, Kind) end;
+            Next ->
+                await(Ref, Call, Next)
+        end
     end.
 
 %% Probes distinguish a slow request from a frozen node. A schema change may take any time.
-await(Node, Id, Kind, HasOthers, Deadline) ->
-    case gen_server:wait_response(Id, ?PROBE_MS) of
-        timeout ->
-            IsLate = erlang:monotonic_time(millisecond) >= Deadline,
-            IsAlive = responds(Node),
-            _ = IsAlive orelse suspect(Node),
-            if
-                IsAlive, Kind =:= schema -> await(Node, Id, Kind, HasOthers, deadline());
-                IsLate; not IsAlive, Kind =:= read, HasOthers ->
-                    reply(Node, Kind, gen_server:receive_response(Id, 0));
-                true -> await(Node, Id, Kind, HasOthers, Deadline)
-            end;
-        Response ->
-            reply(Node, Kind, Response)
+next_deadline({Node, Kind, HasOthers}, Deadline) ->
+    IsLate = erlang:monotonic_time(millisecond) >= Deadline,
+    IsAlive = responds(Node),
+    _ = IsAlive orelse suspect(Node),
+    if
+        IsAlive, Kind =:= schema -> deadline();
+        IsLate; not IsAlive, Kind =:= commit; not IsAlive, Kind =:= read, HasOthers -> none;
+        true -> Deadline
     end.
 
 deadline() -> erlang:monotonic_time(millisecond) + ?TIMEOUT_MS.
-
-reply(_Node, _Kind, {reply, Reply}) -> Reply;
-reply(Node, Kind, _Failure) -> lost(Node, Kind).
 
 lost(Node, Kind) ->
     suspect(Node),

@@ -1,10 +1,11 @@
 %% Schema changes, with Mnesia's results and reasons.
 -module(mnemon_schema).
 
--export([change/2, delete/1, wait/2]).
+-export([change/2, wait/2]).
 
 -define(ATTEMPTS, 5).
 -define(WAIT_STEP_MS, 100).
+-define(ANNOUNCE_MS, 2000).
 
 -spec change(atom(), term()) -> mnemon:result(ok).
 change(Tab, Change) -> change(Tab, Change, ?ATTEMPTS).
@@ -13,64 +14,81 @@ change(Tab, Change, Attempts) ->
     try
         mnemon_app:check_running(),
         mnemon_activity:is_transaction() andalso mnemon:abort(nested_transaction),
-        Reply = run(Tab, Change),
-        mnemon_table:forget(Tab),
-        case {Change, Reply} of
-            {{create, _}, {error, {already_exists, _}}} -> {aborted, {already_exists, Tab}};
-            {_, {error, {conflict, _}}} when Attempts > 1 -> change(Tab, Change, Attempts - 1);
-            _ -> {atomic, mnemon_rpc:value(Tab, Reply)}
+        case {Change, run(Tab, Change)} of
+            {{create, _}, {error, {already_exists, _}}} ->
+                {aborted, {already_exists, Tab}};
+            {_, {error, {Reason, _}}} when Attempts > 1, Reason =:= conflict orelse Reason =:= transforming ->
+                timer:sleep(erlang:phash2(make_ref(), ?WAIT_STEP_MS)),
+                change(Tab, Change, Attempts - 1);
+            {_, Reply} ->
+                mnemon_table:forget(Tab),
+                ok = mnemon_rpc:value(Tab, Reply),
+                announce(Tab),
+                {atomic, ok}
         end
     catch
         exit:{aborted, _} = Aborted -> Aborted
     end.
 
-%% Withdraws all copies of application nodes, whose clients must be stopped.
--spec delete(term()) -> ok | {error, term()}.
-delete(Nodes) when is_list(Nodes) ->
-    _ = application:load(mnemon_client),
-    try
-        Holders = [Node || Node <- Nodes, not mnemon_cluster:is_member(Node)],
-        Unreachable = [Node || Node <- Holders, Node =/= node(), net_adm:ping(Node) =/= pong],
-        Unreachable =:= [] orelse mnemon:abort({"All nodes not running", Unreachable}),
-        Running = mnemon_app:running_on(Holders),
-        Running =:= [] orelse mnemon:abort({"Mnesia is not stopped everywhere", Running}),
-        mnemon_holders:withdraw(Holders)
-    catch
-        exit:{aborted, Reason} -> {error, Reason}
-    end;
-delete(Other) ->
-    {error, {badarg, Other}}.
+%% The connected application nodes would otherwise use their cached definitions and mirrors for another second.
+announce(Tab) ->
+    Others = [Node || Node <- nodes(), not lists:member(Node, mnemon_app:setting(nodes, []))],
+    Listed = try [Node || Others =/= [], Node <- mnemon_nodes:all()] catch exit:{aborted, _} -> [] end,
+    _ = erpc:multicall([N || N <- Listed, lists:member(N, Others)], mnemon_mirror, reload, [Tab], ?ANNOUNCE_MS),
+    mnemon_mirror:reload(Tab).
 
-%% Changes of an application node's copy concern the table's holders. All others are one request.
+%% Changes of an application node's copy concern the table's holders.
+run(schema, Change) ->
+    mnemon_nodes:change(Change);
+run(Tab, {create, _}) when not is_atom(Tab) ->
+    mnemon:abort({bad_type, Tab, {name, Tab}});
+run(Tab, {create, Options}) ->
+    mnemon_rpc:call(schema, {create_table, mnemon_names:table(Tab), mnemon_options:translate(Tab, Options)});
+run(Tab, clear_table) ->
+    _ = mnemon_table:fetch(Tab),
+    #{wire := Wire} = Def = mnemon_table:lookup(Tab),
+    check_writable(Def),
+    mnemon_rpc:call(schema, {clear_table, Wire});
+run(Tab, dump) ->
+    #{wire := Wire, replicas := Replicas} = mnemon_table:describe(map_get(wire, mnemon_table:fetch(Tab))),
+    Move = fun(Name) -> mnemon_rpc:value(Tab, mnemon_rpc:call(schema, {change_table_copy_type, Wire, Name, disc})) end,
+    lists:foreach(Move, [Name || {Name, ram} <- Replicas]);
+run(Tab, {fragments, Change}) ->
+    Properties = mnemon_fragments:change(mnemon_table:describe(Tab), Change),
+    mnemon_holders:update(Tab, fun(Def) -> Def#{frag_properties := Properties} end);
 run(Tab, Change) ->
+    _ = [mnemon:abort({badarg, Tab, Node}) || Node <- nodes_of(Change), not is_atom(Node)],
     case [Node || Node <- nodes_of(Change), not mnemon_cluster:is_member(Node)] of
-        [] -> send(prepare(Tab, Change));
+        [] -> change_table(mnemon_table:describe(Tab), Change);
         _ -> change_holders(Tab, Change)
     end.
 
-send(none) ->
-    ok;
-send({transform_table, _, _, {_Old, New}, _} = Request) ->
-    case mnemon_rpc:call(schema, Request) of
-        %% An older node cannot compare the annotation.
-        {error, {bad_request, _}} -> send(setelement(4, Request, New));
-        Reply -> Reply
-    end;
-send(Request) ->
-    mnemon_rpc:call(schema, Request).
+%% The table itself changes last, so that a repeated call skips the contents that an interrupted one has changed.
+change_table(#{name := Tab} = Def, Change) ->
+    Shape = fun(Of) -> maps:with([attributes, record_name, index, access_mode], Of) end,
+    Contents = [mnemon_table:describe(Name) || concerns_content(Change), Name <- mnemon_local_content:tables(Def)],
+    _ = [ok = mnemon_rpc:value(Tab, send(Content, Change)) || Content <- Contents, Shape(Content) =:= Shape(Def)],
+    Reply = send(Def, Change),
+    _ = Change =:= delete_table andalso Reply =:= ok andalso mnemon_local_content:drop(Def, all),
+    Reply.
+
+concerns_content(Change) ->
+    is_tuple(Change) andalso lists:member(element(1, Change), [add_index, del_index, access_mode, transform]).
+
+send(Def, {transform, Fun, Changed}) ->
+    check_writable(Def),
+    mnemon_transform:run(Def, Fun, Changed);
+send(#{name := Tab, wire := Wire} = Def, Change) ->
+    case request(Tab, Def, Change) of
+        none -> ok;
+        Request -> mnemon_rpc:call(schema, erlang:insert_element(2, Request, Wire))
+    end.
 
 nodes_of({move_copy, From, To}) -> [From, To];
 nodes_of({del_copy, Node}) -> [Node];
 nodes_of({Verb, Node, _Type}) when Verb =:= add_copy; Verb =:= copy_type -> [Node];
 nodes_of(_) -> [].
 
-change_holders(schema, {del_copy, Node}) ->
-    mnemon_app:running_on([Node]) =:= [] orelse mnemon:abort({active, "Mnesia is running", Node}),
-    mnemon_holders:withdraw([Node]);
-change_holders(schema, {add_copy, Node, _Type}) ->
-    mnemon:abort({already_exists, schema, Node});
-change_holders(schema, Change) ->
-    prepare(schema, Change);
 change_holders(Tab, {add_copy, Node, Type}) ->
     mnemon_holders:add(Tab, Node, Type);
 change_holders(Tab, {copy_type, Node, Type}) ->
@@ -81,7 +99,7 @@ change_holders(Tab, {del_copy, Node}) ->
 change_holders(Tab, {move_copy, From, To}) ->
     Def = mnemon_table:fetch(Tab),
     check_writable(Def),
-    Type = proplists:get_value(From, mnemon_table:copies(Def)),
+    Type = proplists:get_value(From, mnemon_info:copies(Def)),
     Type =:= undefined andalso mnemon:abort({badarg, Tab, unknown}),
     ok = mnemon_rpc:value(Tab, run(Tab, {add_copy, To, Type})),
     %% The holders may need the replica that a Mnemon node has.
@@ -93,32 +111,27 @@ change_holders(Tab, {move_copy, From, To}) ->
 %% The reason is Mnesia's, although the table exists.
 check_writable(#{name := Tab, access_mode := Mode}) -> Mode =:= read_write orelse mnemon:abort({no_exists, Tab}).
 
-prepare(schema, {create, _}) -> mnemon:abort({already_exists, schema});
-prepare(schema, {copy_type, Node, disc_copies}) -> mnemon:abort({already_exists, schema, Node, disc_copies});
-prepare(Tab, {create, _}) when not is_atom(Tab) -> mnemon:abort({bad_type, Tab, {name, Tab}});
-prepare(Tab, {create, Options}) -> {create_table, Tab, mnemon_options:translate(Tab, Options)};
-prepare(Tab, Change) -> request(Tab, mnemon_table:fetch(Tab), Change).
-
-request(Tab, Def, Verb) when Verb =:= delete_table; Verb =:= clear_table ->
-    Verb =:= clear_table orelse check_writable(Def),
-    {Verb, Tab};
+%% The request for a change, without the table's name.
+request(_Tab, Def, delete_table) ->
+    check_writable(Def),
+    {delete_table};
 request(Tab, #{index := Indexed, arity := Arity} = Def, {add_index, Attribute}) ->
     Pos = mnemon_table:position(Def, Attribute),
     lists:member(Pos, Indexed) andalso mnemon:abort({already_exists, Tab, Pos}),
     Pos > 2 andalso Pos =< Arity orelse mnemon:abort({bad_type, Tab, {index, [Pos]}}),
-    {add_table_index, Tab, mnemon_table:attribute(Def, Pos)};
+    {add_table_index, mnemon_table:attribute(Def, Pos)};
 request(Tab, #{index := Indexed} = Def, {del_index, Attribute}) ->
     Pos = mnemon_table:position(Def, Attribute),
     lists:member(Pos, Indexed) orelse mnemon:abort({no_exists, Tab, Pos}),
-    {del_table_index, Tab, mnemon_table:attribute(Def, Pos)};
+    {del_table_index, mnemon_table:attribute(Def, Pos)};
 request(Tab, #{has_members := HasMembers} = Def, {add_copy, Node, Type}) ->
     {Member, Storage} = {mnemon_cluster:to_member(Node), mnemon_options:storage(Type)},
     mnemon_holders:add_members(Tab),
     case copy_type(Def, Node) of
-        undefined -> {add_table_copy, Tab, Member, Storage};
+        undefined -> {add_table_copy, Member, Storage};
         _ when HasMembers -> mnemon:abort({already_exists, Tab, Node});
         %% The replica existed only for the holders.
-        ram_copies when Storage =/= ram -> {change_table_copy_type, Tab, Member, Storage};
+        ram_copies when Storage =/= ram -> {change_table_copy_type, Member, Storage};
         _ -> none
     end;
 request(Tab, #{replicas := Replicas} = Def, {del_copy, Node}) ->
@@ -127,56 +140,36 @@ request(Tab, #{replicas := Replicas} = Def, {del_copy, Node}) ->
     Left = [Replica || {Name, _} = Replica <- Replicas, mnemon_cluster:to_node(Name) =/= Node],
     mnemon_holders:check_replicas(Def, Left),
     case Left of
-        [] -> {delete_table, Tab};
-        _ -> {del_table_copy, Tab, mnemon_cluster:to_member(Node)}
+        [] -> {delete_table};
+        _ -> {del_table_copy, mnemon_cluster:to_member(Node)}
     end;
 request(Tab, Def, {move_copy, From, To}) ->
     copy_type(Def, To) =:= undefined orelse mnemon:abort({already_exists, Tab, To}),
     mnemon_holders:add_members(Tab),
-    {move_table_copy, Tab, mnemon_cluster:to_member(From), mnemon_cluster:to_member(To)};
+    {move_table_copy, mnemon_cluster:to_member(From), mnemon_cluster:to_member(To)};
 request(Tab, #{replicas := Replicas} = Def, {copy_type, Node, Type}) ->
     copy_type(Def, Node) =:= Type andalso mnemon:abort({already_exists, Tab, Node, Type}),
     Storage = mnemon_options:storage(Type),
     Changed = fun({Name, Own}) -> {Name, case mnemon_cluster:to_node(Name) of Node -> Storage; _ -> Own end} end,
     mnemon_holders:check_replicas(Def, lists:map(Changed, Replicas)),
     mnemon_holders:add_members(Tab),
-    {change_table_copy_type, Tab, mnemon_cluster:to_member(Node), Storage};
+    {change_table_copy_type, mnemon_cluster:to_member(Node), Storage};
 request(Tab, #{access_mode := Current}, {access_mode, Mode}) ->
     case Mode of
         Current -> mnemon:abort({already_exists, Tab, Mode});
-        _ when Mode =:= read_only; Mode =:= read_write -> {change_table_access_mode, Tab, Mode};
+        _ when Mode =:= read_only; Mode =:= read_write -> {change_table_access_mode, Mode};
         _ -> mnemon:abort({bad_type, Tab, {access_mode, Mode}})
     end;
 request(_Tab, _Def, majority) ->
     none;
 request(Tab, _Def, {load_order, Order}) ->
-    {change_table_load_order, Tab, Order};
-request(Tab, #{user_properties := Properties, annotation := Old} = Def, {property, Key, Added}) ->
+    mnemon_options:check(Tab, {load_order, Order}),
+    {change_table_load_order, Order};
+request(_Tab, #{user_properties := Properties, annotation := Old} = Def, {property, Key, Added}) ->
     New = lists:sort(Added ++ lists:keydelete(Key, 1, Properties)),
-    {change_table_annotation, Tab, Old, mnemon_table:annotation(Def#{user_properties := New})};
-request(Tab, #{index := Indexed} = Def, {transform, Fun, #{attributes := Attributes} = Changed}) ->
-    check_writable(Def),
-    Arity = length(Attributes) + 1,
-    lists:all(fun(Pos) -> Pos =< Arity end, Indexed) orelse mnemon:abort({bad_type, Tab, {index, Indexed}}),
-    New = maps:merge(Def, Changed#{arity => Arity}),
-    Pair = fun(Old, Pairs) -> [{values(Old), values(transform(New, Fun, Old))} | Pairs] end,
-    Annotations = {map_get(annotation, Def), mnemon_table:annotation(New)},
-    {transform_table, Tab, Attributes, Annotations, mnemon_cursor:fold(dirty, Pair, [], Tab, next)}.
+    {change_table_annotation, Old, mnemon_table:annotation(Def#{user_properties := New})}.
 
-transform(#{record_name := Name} = Def, ignore, Old) ->
-    transform(Def, fun(Record) -> setelement(1, Record, Name) end, Old);
-transform(#{name := Tab} = Def, Fun, Old) ->
-    try
-        New = Fun(Old),
-        mnemon_table:fits(Def, New) andalso element(2, New) =:= element(2, Old) orelse exit({bad_type, New}),
-        New
-    catch
-        _:Reason -> mnemon:abort({"Bad transform function", Tab, Fun, node(), Reason})
-    end.
-
-values(Record) -> tl(tuple_to_list(Record)).
-
-copy_type(Def, Node) -> proplists:get_value(Node, mnemon_table:replicas(Def)).
+copy_type(Def, Node) -> proplists:get_value(Node, mnemon_info:replicas(Def)).
 
 -spec wait([atom()], timeout()) -> ok | {timeout, [atom()]} | {error, term()}.
 wait(Tabs, Timeout) when is_list(Tabs), Timeout =:= infinity orelse is_integer(Timeout) andalso Timeout >= 0 ->
@@ -203,8 +196,11 @@ wait(Tabs, Started, Timeout) ->
     end.
 
 is_available(Tab) ->
-    case mnemon_rpc:call(read, {first, Tab}) of
-        {ok, _} -> true;
+    is_atom(Tab) orelse mnemon:abort({bad_type, Tab}),
+    case mnemon_rpc:call(read, {first, mnemon_names:table(Tab)}) of
+        {ok, _} ->
+            _ = catch mnemon_table:lookup(Tab),
+            mnemon_mirror:await(Tab, ?WAIT_STEP_MS);
         {error, {no_permission, _} = Reason} -> mnemon:abort(Reason);
         {error, _} -> false
     end.

@@ -5,7 +5,7 @@
 -module(mnemon_search).
 
 -export([select/3, match_object/3, all_keys/2, index_read/4, index_match_object/4, index_lookup/4]).
--export([plan/2, compile/2, is_ground/1]).
+-export([plan/2, compile/2, superset/3, filtered/4, is_ground/1]).
 
 -type mode() :: mnemon_activity:mode().
 
@@ -14,12 +14,34 @@ select(_Mode, _Tab, []) ->
     [];
 select(Mode, Tab, Spec) ->
     Def = mnemon_table:lookup(Tab),
-    Compiled = compile(Tab, Spec),
-    Records = case plan(Def, Spec) of
-        {keys, Keys} -> [Record || Key <- Keys, Record <- mnemon_records:read(Mode, Tab, Key)];
-        Plan -> merge(Mode, Def, Plan, superset(Mode, Def, Spec))
-    end,
-    ets:match_spec_run(Records, Compiled).
+    case plan(Def, Spec) of
+        {keys, Clauses} ->
+            Read = fun() -> mnemon_records:read_many(Mode, Def, [Id || {Id, _} <- Clauses]) end,
+            Rows = mirrored(Mode, Tab, fun(Mirror) -> [ets:lookup(Mirror, Id) || {Id, _} <- Clauses] end, Read),
+            lists:append([ets:match_spec_run(Row, compile(Tab, Own)) || {{_, Own}, Row} <- lists:zip(Clauses, Rows)]);
+        Plan ->
+            Compiled = compile(Tab, Spec),
+            Records = fun() -> merge(Mode, Def, Plan, candidates(Mode, Def, Plan, Spec)) end,
+            Search = fun() -> ets:match_spec_run(Records(), Compiled) end,
+            case Plan of
+                scan -> mirrored(Mode, Tab, fun(Mirror) -> ets:select(Mirror, Spec) end, Search);
+                _ -> Search()
+            end
+    end.
+
+mirrored(Mode, Tab, Local, Remote) ->
+    case Mode =:= dirty andalso mnemon_mirror:read(Tab, Local) of
+        {ok, Result} -> Result;
+        _ -> Remote()
+    end.
+
+candidates(dirty, #{name := Tab} = Def, {index, Pos, Value}, Spec) ->
+    case mnemon_mirror:index_read(Tab, Pos, Value) of
+        {ok, Records} -> Records;
+        none -> superset(dirty, Def, Spec)
+    end;
+candidates(Mode, Def, _Plan, Spec) ->
+    superset(Mode, Def, Spec).
 
 -spec match_object(mode(), atom(), term()) -> [tuple()].
 match_object(Mode, Tab, Pattern) when tuple_size(Pattern) > 2 -> select(Mode, Tab, [{Pattern, [], ['$_']}]);
@@ -27,8 +49,9 @@ match_object(_Mode, Tab, Pattern) -> mnemon:abort({bad_type, Tab, Pattern}).
 
 -spec all_keys(mode(), atom()) -> list().
 all_keys(dirty, Tab) ->
-    _ = mnemon_table:lookup(Tab),
-    mnemon_rpc:value(Tab, mnemon_rpc:call(read, {all_keys, Tab}));
+    #{wire := Wire} = mnemon_table:lookup(Tab),
+    Read = fun() -> mnemon_rpc:value(Tab, mnemon_rpc:call(read, {all_keys, Wire})) end,
+    mirrored(dirty, Tab, fun mnemon_mirror_rows:keys/1, Read);
 all_keys(transaction, Tab) ->
     lists:uniq(select(transaction, Tab, [{'$1', [], [{element, 2, '$1'}]}])).
 
@@ -40,7 +63,7 @@ index_read(Mode, Tab, Value, Attribute) ->
 -spec index_lookup(mode(), atom(), term(), integer()) -> [tuple()].
 index_lookup(Mode, Tab, Value, Pos) ->
     Def = indexed(Tab, Pos),
-    Stored = mnemon_records:stored(Mode, Def, {index_read, mnemon_table:attribute(Def, Pos), Value}),
+    Stored = mnemon_records:stored_with(Mode, Def, {Pos, Value}),
     [Record || Record <- merge(Mode, Def, {index, Pos, Value}, Stored), element(Pos, Record) =:= Value].
 
 -spec index_match_object(mode(), atom(), tuple(), mnemon:attribute()) -> [tuple()].
@@ -52,15 +75,23 @@ index_match_object(Mode, Tab, Pattern, Attribute) ->
 compile(Tab, Spec) ->
     try ets:match_spec_compile(Spec) catch error:badarg -> mnemon:abort({badarg, [Tab, Spec]}) end.
 
-%% How to find the records that a valid specification can match.
--spec plan(mnemon_table:definition(), ets:match_spec()) -> {keys, list()} | {index, integer(), term()} | scan.
-plan(#{index := Positions} = Def, Spec) ->
-    Keys = [mnemon_table:key_id(Def, Key) || {Head, _, _} <- Spec, Key <- bound(2, Head)],
+%% How to find the records that a specification can match. If each clause has a key, the clauses are grouped by it.
+-spec plan(mnemon_table:definition(), ets:match_spec()) ->
+    {keys, [{term(), ets:match_spec()}]} | {index, integer(), term()} | scan.
+plan(#{index := Positions} = Def, Spec) when length(Spec) > 0 ->
+    Keyed = [{mnemon_table:key_id(Def, Key), Clause} || {Head, _, _} = Clause <- Spec, Key <- bound(2, Head)],
     Indexes = [{index, Pos, Value} || [{Head, _, _}] <- [Spec], Pos <- Positions, Value <- bound(Pos, Head)],
-    case length(Keys) =:= length(Spec) of
-        true -> {keys, lists:sort(lists:uniq(Keys))};
-        false -> hd(Indexes ++ [scan])
-    end.
+    case length(Keyed) =:= length(Spec) of
+        true ->
+            ByKey = maps:groups_from_list(fun({Id, _}) -> Id end, fun({_, Clause}) -> Clause end, Keyed),
+            {keys, lists:keysort(1, maps:to_list(ByKey))};
+        false ->
+            hd(Indexes ++ [scan])
+    end;
+plan(_Def, []) ->
+    {keys, []};
+plan(#{name := Tab}, Spec) ->
+    mnemon:abort({badarg, [Tab, Spec]}).
 
 %% A map in a pattern also matches larger maps.
 bound(Pos, Head) when tuple_size(Head) >= Pos ->
@@ -87,19 +118,32 @@ indexed(Tab, Pos) ->
     HasIndex = fun(#{index := Positions}) -> lists:member(Pos, Positions) end,
     mnemon_table:require(Tab, HasIndex, {no_exist, Tab, {index, Pos}}).
 
-superset(Mode, Def, Spec) ->
+%% The stored records that a valid specification can match, and possibly others.
+-spec superset(mode(), mnemon_table:definition(), ets:match_spec()) -> [tuple()].
+superset(Mode, #{wire := Wire} = Def, Spec) ->
+    IsEverything = fun({Head, Guards, _}) ->
+        Guards =:= [] andalso lists:all(fun(Part) -> Part =:= Wire orelse is_variable(Part) end, tuple_to_list(Head))
+    end,
+    case Mode =:= transaction andalso lists:any(IsEverything, [filter(Def, Clause) || Clause <- Spec]) of
+        true -> lists:append(maps:values(mnemon_records:stored_rows(Def)));
+        false -> filtered(Mode, Def, Spec, fun(Filter) -> {exact_select, Filter} end)
+    end.
+
+%% Sends a read request that takes the part of a specification that the node can evaluate.
+-spec filtered(mode(), mnemon_table:definition(), ets:match_spec(), fun((ets:match_spec()) -> tuple())) -> [tuple()].
+filtered(Mode, Def, Spec, Request) ->
     try
-        mnemon_records:stored(Mode, Def, {exact_select, [filter(Def, Clause) || Clause <- Spec]})
+        mnemon_records:stored(Mode, Def, Request([filter(Def, Clause) || Clause <- Spec]))
     catch
-        exit:{aborted, {bad_query, _}} -> mnemon_records:stored(Mode, Def, {exact_select, [everything(Def)]})
+        exit:{aborted, {bad_query, _}} -> mnemon_records:stored(Mode, Def, Request([everything(Def)]))
     end.
 
 %% Omits the conditions that may depend on the record name or on the calling process.
-filter(#{name := Tab, record_name := Name}, {Head, Guards, _}) when
-    element(1, Head) =:= Name; element(1, Head) =:= '_'
+filter(#{wire := Wire, record_name := Name}, {Head, Guards, _}) when
+    element(1, Head) =:= Name orelse element(1, Head) =:= '_', is_list(Guards)
 ->
     IsLocal = fun(Term) -> is_map(Term) orelse lists:member(Term, ['$_', self, node]) end,
-    {setelement(1, Head, Tab), [Guard || Guard <- Guards, not contains(IsLocal, Guard)], ['$_']};
+    {setelement(1, Head, Wire), [Guard || Guard <- Guards, not contains(IsLocal, Guard)], ['$_']};
 filter(Def, _Clause) ->
     everything(Def).
 

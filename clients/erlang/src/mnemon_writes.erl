@@ -1,7 +1,7 @@
 %% The uncommitted writes of the calling process's transaction.
 -module(mnemon_writes).
 
--export([start/0, finish/0, add/2, savepoint/0, roll_back/1, steps/0]).
+-export([start/0, finish/0, add/2, savepoint/0, roll_back/1, steps/0, keys/0, key/1]).
 -export([changes/1, changes/2, candidates/3, replay/2, neighbour/4, skipped/2, skip/3]).
 -export_type([change/0, savepoint/0]).
 
@@ -63,10 +63,16 @@ roll_back(#writes{count = Kept} = Savepoint) ->
 %% The write steps of the commit.
 -spec steps() -> [{atom(), change()}].
 steps() ->
-    [{Tab, mnemon_table:to_wire(Def, Change)}
-     || {Tab, #table{definition = Def, changes = Changes}} <- maps:to_list((get(?MODULE))#writes.tables),
+    [{Wire, mnemon_table:to_wire(Def, Change)}
+     || #table{definition = #{wire := Wire} = Def, changes = Changes} <- maps:values((get(?MODULE))#writes.tables),
         OfKey <- maps:values(Changes),
         Change <- lists:reverse(OfKey)].
+
+%% The IDs of the written keys, by table.
+-spec keys() -> [{atom(), [term()]}].
+keys() ->
+    [{Tab, maps:keys(Changes)}
+     || {Tab, #table{changes = Changes}} <- maps:to_list((get(?MODULE))#writes.tables), map_size(Changes) > 0].
 
 -spec changes(definition()) -> #{term() => [change()]}.
 changes(Def) -> (table(Def))#table.changes.
@@ -123,6 +129,7 @@ skip(Def, Start, To) ->
     #table{skips = Skips} = Table = table(Def),
     store(Def, Table#table{skips = Skips#{Start => To}}).
 
+-spec key(change()) -> term().
 key({delete, Key}) -> Key;
 key({_, Record}) -> element(2, Record).
 

@@ -1,36 +1,57 @@
 %% Runs the same random programs on Mnesia and on Mnemon, and compares their results and the tables.
-%% Results are sorted where Mnesia defines no order. Each program prefers a random Mnemon node.
+%% Results are sorted where Mnesia defines no order. Each program runs on one of three application
+%% nodes, one of which has mirrors, and prefers a random Mnemon node. In between, nodes leave, join and restart.
 -module(mnemon_differential).
 
--export([run/3, operate/3, order/2]).
+-export([run/4, observe/2, operate/3, order/2]).
 
 -include_lib("stdlib/include/qlc.hrl").
 
 -define(TABLES, [set, ordered_set, bag]).
 
--spec run(integer(), pos_integer(), [node()]) -> ok.
-run(Seed, Programs, Nodes) ->
+-spec run(integer(), pos_integer(), [node()], [node()]) -> ok.
+run(Seed, Programs, [_, Second, Mirroring] = Apps, Nodes) ->
     rand:seed(exsss, Seed),
-    lists:foreach(fun(Tab) -> create(Tab, Nodes) end, ?TABLES),
+    ok = rpc:call(Mirroring, application, set_env, [mnemon_client, local_reads, true]),
+    lists:foreach(fun(Tab) -> create(Tab, Apps, Nodes) end, ?TABLES),
+    Step = fun(Number) ->
+        Number rem 15 =:= 0 andalso change_membership(pick([Second, Mirroring]), pick(?TABLES)),
+        compare(program(), pick(Apps), Nodes)
+    end,
     try
-        lists:foreach(fun(_) -> compare(program(), Nodes) end, lists:seq(1, Programs))
+        lists:foreach(Step, lists:seq(1, Programs))
     after
-        application:set_env(mnemon_client, nodes, Nodes)
+        rpc:multicall(Apps, application, set_env, [mnemon_client, nodes, Nodes]),
+        rpc:call(Mirroring, application, unset_env, [mnemon_client, local_reads])
     end.
 
-%% Each table is named after its type. The first node has no replica of the bag.
-create(Tab, Nodes) ->
+%% Each table is named after its type. The first Mnemon node has no replica of the bag.
+create(Tab, [_ | Others] = Apps, Nodes) ->
     Options = [{type, Tab}, {record_name, item}, {attributes, [key, tag, value]}, {index, [tag]}],
-    Replicas = case Tab of bag -> tl(Nodes); _ -> Nodes end,
-    {atomic, ok} = mnesia:create_table(Tab, Options),
-    {atomic, ok} = mnemon:create_table(Tab, [{ram_copies, Replicas} | Options]).
+    Copies = case Tab of bag -> Others ++ tl(Nodes); _ -> Apps end,
+    {atomic, ok} = mnesia:create_table(Tab, [{ram_copies, Apps} | Options]),
+    {atomic, ok} = mnemon:create_table(Tab, [{ram_copies, Copies} | Options]).
 
-compare(Program, Nodes) ->
-    application:set_env(mnemon_client, nodes, lists:uniq([pick(Nodes) | Nodes])),
+change_membership(Node, Tab) ->
+    Rejoin = [{del_table_copy, [Tab, Node]}, {table_info, [Tab, storage_type]}, {add_table_copy, [Tab, Node, ram_copies]}],
+    Calls = pick([[{stop, []}, {dirty_read, [Tab, 1]}, {start, []}] | [Rejoin || Tab =/= bag]]),
+    Run = fun(Db) -> [outcome(rpc:call(Node, Db, F, Args)) || {F, Args} <- Calls ++ [{wait_for_tables, [?TABLES, 20000]}]] end,
+    mnemon_suite:same(Calls, Run(mnesia), Run(mnemon)).
+
+outcome({badrpc, {'EXIT', {aborted, _}}}) -> aborted;
+outcome(Result) -> Result.
+
+compare(Program, App, Nodes) ->
+    ok = rpc:call(App, application, set_env, [mnemon_client, nodes, lists:uniq([pick(Nodes) | Nodes])]),
     Before = contents(mnesia),
-    [Expected, Found] = [observe(Db, Program) || Db <- [mnesia, mnemon]],
+    %% The mirrors may still lack the writes of other nodes.
+    mnemon_suite:eventually(fun() -> erpc:call(App, fun() -> contents(mnemon) end) =:= Before end),
+    [Expected, Found] = [erpc:call(App, ?MODULE, observe, [Db, Program]) || Db <- [mnesia, mnemon]],
+    %% A synchronous transaction follows the asynchronous writes of its node.
+    {atomic, _} = erpc:call(App, mnesia, sync_transaction, [fun() -> [mnesia:delete({Tab, none}) || Tab <- ?TABLES] end]),
     mnemon_suite:same({Before, Program}, Expected, Found).
 
+-spec observe(module(), term()) -> list().
 observe(Db, Program) ->
     put(written, []),
     Results = lists:flatten([execute(Db, Program)]),
@@ -52,7 +73,8 @@ transaction(Tab, Depth) -> {transaction, steps(Tab, Depth), pick([abort, throw, 
 steps(Tab, Depth) -> [step(pick([Tab, Tab, Tab | ?TABLES]), Depth) || _ <- lists:seq(1, rand:uniform(10))].
 
 step(Tab, Depth) ->
-    case rand:uniform(10) of
+    case rand:uniform(11) of
+        11 -> {Tab, pick([write_lock_table, read_lock_table, {lock, key()}])};
         1 when Depth > 0 -> transaction(Tab, Depth - 1);
         N when N < 5 -> {Tab, {write, record()}};
         5 -> {Tab, pick([{delete, key()}, {delete_object, record()}, {delete_first, key()}, {purge, tag()}])};
@@ -118,6 +140,7 @@ finish(_Db, Class, Results) -> erlang:Class(Results).
 
 -spec operate(module(), atom(), term()) -> term().
 operate(Db, Tab, Verb) when is_atom(Verb) -> Db:Verb(Tab);
+operate(Db, Tab, {lock, Key}) -> is_list(Db:lock({record, Tab, Key}, write));
 operate(Db, Tab, {delete_first, Key}) ->
     [Db:delete_object(Tab, Record, write) || Record <- lists:sublist(lists:sort(Db:read(Tab, Key)), 1)];
 operate(Db, Tab, {purge, Tag}) ->

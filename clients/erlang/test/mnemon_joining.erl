@@ -5,10 +5,9 @@
 
 -spec tests([node()], [node()]) -> [{atom(), fun(() -> term())}].
 tests(Apps, Members) ->
-    [{holders, fun() ->
-         {[ok, ok, ok], []} = rpc:multicall(Apps, mnemon, start, [[{nodes, Members}]]),
-         mnemon_suite:same(holders, holders(mnesia, Apps), holders(mnemon, Apps))
-     end},
+    [{holders, fun() -> mnemon_suite:same(holders, holders(mnesia, Apps), holders(mnemon, Apps)) end},
+     {local_content, fun() -> mnemon_suite:same(local, local_content(mnesia, Apps), local_content(mnemon, Apps)) end},
+     {late_drop, fun late_drop/0},
      {concurrent_joins, fun() -> concurrent_joins(Apps) end},
      {join_during_transformation, fun() -> join_during_transformation(Apps) end},
      {named_members, fun() -> named_members(Members) end},
@@ -46,9 +45,31 @@ concurrent_joins([A, B, C]) ->
 join_during_transformation([A, B, _]) ->
     {atomic, ok} = mnemon:create_table(x, []),
     ok = mnemon:dirty_write({x, 1, 1}),
-    Join = fun(Record) -> rpc:call(B, mnemon, add_table_copy, [x, B, ram_copies]), Record end,
+    Join = fun(Record) ->
+        get(join) =:= undefined andalso put(join, erpc:send_request(B, mnemon, add_table_copy, [x, B, ram_copies])),
+        Record
+    end,
     {atomic, ok} = mnemon:transform_table(x, Join, [key, renamed]),
+    {atomic, ok} = erpc:receive_response(erase(join)),
     [] = [A, B] -- mnemon:table_info(x, ram_copies).
+
+%% A drop that was delayed must not hit the next table of that name.
+late_drop() ->
+    {atomic, ok} = mnemon:create_table(d, []),
+    #{annotation := Old} = mnemon_table:describe(d),
+    {atomic, ok} = mnemon:del_table_copy(d, node()),
+    {atomic, ok} = mnemon:create_table(d, []),
+    {error, {conflict, _}} = mnemon_rpc:call(schema, {delete_table, d, Old}),
+    [] = mnemon:dirty_read(d, 1).
+
+local_content(Db, [A, B, C]) ->
+    On = fun(Node, Function, Arguments) -> rpc:call(Node, Db, Function, Arguments) end,
+    {atomic, ok} = Db:create_table(own_rows, [{local_content, true}, {ram_copies, [A, B]}]),
+    [ok = On(Node, dirty_write, [{own_rows, key, Node}]) || Node <- [A, B]],
+    {atomic, ok} = Db:add_table_index(own_rows, val),
+    Read = fun() -> [On(Node, dirty_index_read, [own_rows, Node, val]) || Node <- [A, B]] end,
+    [Read(), On(C, dirty_read, [own_rows, key]), Db:clear_table(own_rows), Read(), Db:del_table_copy(own_rows, B),
+     Db:add_table_copy(own_rows, B, ram_copies), Read(), Db:delete_table(own_rows)].
 
 %% The first member has the replica for this node's copy.
 named_members([First | _]) ->

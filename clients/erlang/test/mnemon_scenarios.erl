@@ -9,7 +9,8 @@
 tests(Peers, Nodes) ->
     Compared = [{errors, fun errors/2}, {activities, fun activities/2}, {schema, fun schema/2},
                 {transformations, fun transformations/2}, {replicas, fun replicas/2}, {events, fun events/2},
-                {start_up, fun start_up/2}, {pages, fun pages/2}, {contention, fun contention/2}],
+                {start_up, fun start_up/2}, {any_atom, fun any_atom/2}, {fragments, fun fragments/2},
+                {pages, fun pages/2}, {contention, fun contention/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Peers), Run(mnemon, Nodes)) end} || {Name, Run} <- Compared]
     ++ [{linear_cost, fun linear_cost/0}, {conflict_with_own_dirty_write, fun own_conflict/0},
         {long_transactions, fun() -> long_transactions(Nodes) end}].
@@ -59,7 +60,8 @@ errors(Db, _Nodes) ->
     Inside = [{read, e, 1}, {read, absent, 1}, {read, 7}, {write, {absent, 1, 2}}, {write, {e, 1, 2, 3}},
               {write, 7}, {write, e, {other, 1, 2}, write}, {delete, {absent, 1}},
               {match_object, {e, '_', '_', '_'}}, {index_read, e, 1, val}, {index_read, e, 1, nothing},
-              {select, '$end_of_table'}, {write_lock_table, e}, {read_lock_table, absent}],
+              {select, '$end_of_table'}, {write_lock_table, e}, {read_lock_table, absent}, {lock, strange, read},
+              {lock, {table, e}, strange}, {lock, {global, name, nodes}, read}, {lock, {record, e, 1}, read}],
     Options = [{type, list}, {attributes, [key]}, {colour, red}, {index, [nothing]}, {record_name, 7}],
     {atomic, Results} = Db:transaction(fun() ->
         calls(Db, [{read, e, 1, strange}, {delete_object, {e, '_', 1}}, {create_table, e2, []}, {clear_table, e} | Inside])
@@ -68,7 +70,9 @@ errors(Db, _Nodes) ->
         {create_table, e, []}, {delete_table, absent}, {clear_table, absent}, {dirty_read, absent, 1},
         {dirty_write, {absent, 1, 2}}, {dirty_write, {e, 1, 2, 3}}, {dirty_select, e, [bad]},
         {table_info, absent, type}, {table_info, absent, size}, {table_info, e, colour},
-        {wait_for_tables, [e, absent], 10}, {del_table_index, e, val}, {subscribe, weather}
+        {wait_for_tables, [e, absent], 10}, {del_table_index, e, val}, {subscribe, weather},
+        {write_table_property, e, {}}, {create_table, e2, [{user_properties, [{}]}]}, {set_debug_level, none},
+        {system_info, colour}, {deactivate_checkpoint, absent}
     ]).
 
 activities(Db, _Nodes) ->
@@ -107,6 +111,7 @@ schema(Db, _Nodes) ->
     ] ++ Info ++ [{change_table_access_mode, s, read_write}, {delete_table, s}, {dirty_read, s, 1}]).
 
 start_up(Db, _Nodes) ->
+    [] = proplists:get_keys(mnesia:system_info(all)) -- proplists:get_keys(Db:system_info(all)),
     {[_ | _], u} = Db:error_description({aborted, {no_exists, u}}),
     calls(Db, [
         {create_table, [{name, u}, {type, bag}]}, {table_info, u, type}, {change_config, extra_db_nodes, [node()]},
@@ -114,6 +119,21 @@ start_up(Db, _Nodes) ->
         {force_load_table, u}, {change_table_majority, u, true}, {dump_log},
         {error_description, {error, strange}}, {info}, {schema, u}, {delete_table, u}
     ]).
+
+any_atom(Db, _Nodes) ->
+    lists:append([calls(Db, [
+        {create_table, Tab, [{attributes, [id, 'admin?', '']}, {index, ['admin?']}]}, {dirty_write, {Tab, 1, true, x}},
+        {transaction, fun() -> Db:index_read(Tab, true, 'admin?') end}, {table_info, Tab, attributes},
+        {transform_table, Tab, ignore, [id, 'a b', c]}, {dirty_match_object, {Tab, '_', true, '_'}},
+        {async_dirty, fun() -> lists:member(Tab, Db:system_info(tables)) end}, {delete_table, Tab}
+    ]) || Tab <- ['Elixir.Shop.Größe', db0]]).
+
+fragments(Db, _Nodes) ->
+    Inside = fun(Fun) -> Db:activity(sync_transaction, Fun, [], mnesia_frag) end,
+    Read = fun() -> {Db:table_info(f, n_fragments), Db:read(f, 7), lists:sort(Db:all_keys(f))} end,
+    {atomic, ok} = Db:create_table(f, [{frag_properties, [{n_fragments, 2}, {node_pool, [node()]}]}]),
+    Inside(fun() -> [Db:write({f, Key, Key}) || Key <- lists:seq(1, 20)] end),
+    [Inside(Read), Db:change_table_frag(f, {add_frag, [node()]}), Inside(Read), Db:delete_table(f)].
 
 transformations(Db, Nodes) ->
     calls(Db, [

@@ -4,20 +4,22 @@
 %%   erl -name test@127.0.0.1 -setcookie COOKIE -noshell -pa EBIN -run mnemon_suite main SEED PROGRAMS NODE...
 -module(mnemon_suite).
 
--export([main/1, same/3]).
+-export([main/1, same/3, eventually/1]).
+
+-define(MODULES, [mnemon_scenarios, mnemon_locking, mnemon_bulk, mnemon_files, mnemon_mirroring, mnemon_joining,
+                  mnemon_lifecycles]).
 
 -spec main([string()]) -> no_return().
 main([Seed, Programs | Names]) ->
     io:format("seed ~s~n", [Seed]),
     ok = logger:set_primary_config(level, error),
     Nodes = [list_to_atom(Name) || Name <- Names],
-    ok = mnemon:start([{nodes, Nodes}]),
     Peers = start_mnesia(),
+    {[ok, ok, ok], []} = rpc:multicall(Peers, mnemon, start, [[{nodes, Nodes}]]),
     Tests = [
         {example, fun() -> example(Peers, Nodes) end},
-        {differential, fun() -> mnemon_differential:run(list_to_integer(Seed), list_to_integer(Programs), Nodes) end}
-        | mnemon_scenarios:tests(Peers, Nodes) ++ mnemon_joining:tests(Peers, Nodes)
-    ],
+        {differential, fun() -> mnemon_differential:run(list_to_integer(Seed), list_to_integer(Programs), Peers, Nodes) end}
+    ] ++ [Test || Module <- ?MODULES, Test <- Module:tests(Peers, Nodes)],
     halt(length([Name || {Name, Test} <- Tests, not passes(Name, Test)])).
 
 -spec same(term(), term(), term()) -> ok.
@@ -27,6 +29,17 @@ same(What, Expected, Found) when length(Expected) =:= length(Found) ->
     error({What, [{N, {mnesia, A}, {mnemon, B}} || {N, {A, B}} <- lists:enumerate(lists:zip(Expected, Found)), A =/= B]});
 same(What, Expected, Found) ->
     error({What, {mnesia, Expected}, {mnemon, Found}}).
+
+%% Waits until a function returns true.
+-spec eventually(fun(() -> term())) -> ok.
+eventually(Test) -> eventually(Test, 2000).
+
+eventually(Test, Checks) ->
+    case catch Test() of
+        true -> ok;
+        Other when Checks =:= 0 -> error({never, Other});
+        _ -> receive after 10 -> eventually(Test, Checks - 1) end
+    end.
 
 passes(Name, Test) ->
     try timer:tc(Test) of
@@ -48,6 +61,7 @@ start_mnesia() ->
 start_peer() ->
     Args = ["-setcookie", atom_to_list(erlang:get_cookie()), "-pa", filename:dirname(code:which(?MODULE))],
     {ok, _, Node} = peer:start_link(#{name => peer:random_name(), host => "127.0.0.1", args => Args}),
+    ok = rpc:call(Node, logger, set_primary_config, [level, error]),
     Node.
 
 %% The example runs on Mnesia after nothing but its module name is replaced.

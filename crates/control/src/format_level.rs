@@ -76,6 +76,10 @@ impl FormatLevel {
     pub const DATA_CONNECTIONS: Self = Self(18);
     /// Adds streams of the rows that match a query, and limits on the size of a search's result.
     pub const SEARCH_STREAMS: Self = Self(18);
+    /// Adds commits in sessions that leave a receipt.
+    pub const COMMIT_IDS: Self = Self(18);
+    /// Adds the lock epoch of a table.
+    pub const EXPLICIT_LOCKS: Self = Self(18);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);

@@ -1,8 +1,8 @@
 //! Replies as encoded terms: `ok`, `{ok, Value}`, `{error, {Reason, Text}}`.
 
 use mnemon_etf::encode_bare;
-use mnemon_table::{Object, TableError};
-use mnemon_term::{Term, TermRef};
+use mnemon_table::TableError;
+use mnemon_term::{RecordRef, Term, TermRef};
 
 use crate::encoding;
 use crate::reason::Reason;
@@ -16,11 +16,17 @@ pub(crate) struct Answer(Vec<u8>);
 pub(crate) struct ErrorReply {
     pub(crate) reason: Reason,
     pub(crate) text: String,
+    /// Replaces the text in errors that only the client library handles.
+    pub(crate) detail: Option<Box<Term>>,
 }
 
 impl ErrorReply {
     pub(crate) fn new(reason: Reason, text: impl Into<String>) -> Self {
-        Self { reason, text: text.into() }
+        Self { reason, text: text.into(), detail: None }
+    }
+
+    pub(crate) fn with_detail(reason: Reason, detail: Term) -> Self {
+        Self { reason, text: String::new(), detail: Some(Box::new(detail)) }
     }
 
     /// A malformed request.
@@ -97,7 +103,8 @@ impl From<ErrorReply> for Answer {
         encoding::atom("error", &mut encoded);
         encoding::tuple(2, &mut encoded);
         encoding::atom(refusal.reason.atom(), &mut encoded);
-        encoding::term(TermRef::Binary(refusal.text.as_bytes()), &mut encoded);
+        let text = TermRef::Binary(refusal.text.as_bytes());
+        encoding::term(refusal.detail.as_deref().map_or(text, Term::view), &mut encoded);
         Self(encoded)
     }
 }
@@ -139,8 +146,7 @@ pub(crate) fn too_large(max_bytes: usize) -> ErrorReply {
 }
 
 /// Encodes a record in Mnesia's form: a tuple of the table name and the attributes.
-pub(crate) fn record(table: &str, object: &Object, out: &mut Vec<u8>) -> Result<(), ErrorReply> {
-    let record = object.record();
+pub(crate) fn record(table: &str, record: RecordRef<'_>, out: &mut Vec<u8>) -> Result<(), ErrorReply> {
     encoding::tuple(1 + record.arity(), out);
     encoding::atom(table, out);
     for value in record.iter() {

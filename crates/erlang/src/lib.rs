@@ -14,6 +14,8 @@
 //! | `service`, `functions` | the registered names and callable functions |
 //! | `client`, `encoded` | the other direction: a client that calls an Erlang node, and its terms |
 //! | `tables`, `read`, `write`, `search`, `page`, `transaction`, `subscriptions`, `sweeper`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
+//! | `locks`, `application_nodes`, `system_table` | state that the cluster keeps for the Erlang module |
+//! | `conversation`, `snapshot` | requests that exchange many records with the client |
 //!
 //! Invariants:
 //!
@@ -29,7 +31,7 @@
 //! ├── erlang.peers          dynamic: one temporary process per connected node
 //! ├── erlang.door           accepts nodes
 //! ├── registration          keeps the node registered with EPMD
-//! ├── sweeper               drops the transaction attempts and subscriptions of idle clients
+//! ├── sweeper               drops the attempts, subscriptions and conversations of idle clients
 //! └── dialling NODE         maintains a connection to a configured node
 //! ```
 //!
@@ -37,8 +39,10 @@
 
 mod acceptor;
 mod answer;
+mod application_nodes;
 mod client;
 mod connections;
+mod conversation;
 mod cookie;
 mod copies;
 mod dialling;
@@ -51,6 +55,7 @@ mod frames;
 mod functions;
 mod handshake;
 mod job;
+mod locks;
 mod monitors;
 mod node_name;
 mod outbox;
@@ -68,8 +73,10 @@ mod search;
 mod server;
 mod service;
 mod signal;
+mod snapshot;
 mod subscriptions;
 mod sweeper;
+mod system_table;
 mod tables;
 mod transaction;
 mod write;

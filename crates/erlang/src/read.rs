@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -12,10 +13,14 @@ use crate::encoding;
 use crate::page::Page;
 use crate::search::{Equality, Search};
 
+/// The lookups of a `read_many` that share a round trip to other nodes.
+const CONCURRENT_LOOKUPS: usize = 128;
+
 /// A read of one table.
 #[derive(Clone, Debug)]
 pub(crate) enum Read {
     Key(Term),
+    Keys(Vec<Term>),
     Page(Page),
     Index { attribute: String, value: Term },
     Search(Search),
@@ -31,7 +36,10 @@ impl Read {
         let schema = table.schema();
         Ok(Some(match (verb, args) {
             ("read", [key]) => Self::Key(schema.spell(0, key.clone())),
-            ("page", _) => Self::Page(Page::parse(table, args)?),
+            ("read_many", [Term::List(keys)]) => {
+                Self::Keys(keys.iter().map(|key| schema.spell(0, key.clone())).collect())
+            }
+            ("page" | "partial_page", _) => Self::Page(Page::parse(table, args, verb == "partial_page")?),
             ("index_read", [attribute, value]) => {
                 let attribute = parse_name(attribute, "an attribute")?;
                 // For an unknown attribute, use a position that does not exist. Running the read reports the
@@ -58,6 +66,7 @@ impl Read {
         match self {
             Self::Key(key) if is_dirty => table.local()?.dirty_lookup(key),
             Self::Key(key) => table.lookup(key).await,
+            Self::Keys(keys) => Box::pin(lookup_all(table, keys, is_dirty)).await,
             Self::Page(page) => Box::pin(page.run(table)).await,
             Self::Index { attribute, value } if is_dirty => table.local()?.dirty_index_read(attribute, value),
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
@@ -73,6 +82,7 @@ impl Read {
     ) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Key(key) => transaction.lookup(table, key).await,
+            Self::Keys(keys) => Box::pin(lookup_all_in(transaction, table, keys)).await,
             Self::Page(page) => Box::pin(page.run_in_transaction(transaction, table)).await,
             Self::Index { attribute, value } => transaction.index_read(table, attribute, value).await,
             Self::Search(search) => search.run_in_transaction(transaction, table).await,
@@ -89,9 +99,31 @@ impl Read {
         let name = table.name();
         match self {
             Self::Search(search) => search.encode_results(&name, objects, max_bytes),
-            _ => answer::list(objects, max_bytes, |object, out| answer::record(&name, object, out)),
+            _ => answer::list(objects, max_bytes, |object, out| answer::record(&name, object.record(), out)),
         }
     }
+}
+
+async fn lookup_all(table: &Table, keys: &[Term], is_dirty: bool) -> Result<Vec<Object>, TableError> {
+    let lookup =
+        async |key| if is_dirty { table.local()?.dirty_lookup(key) } else { table.lookup(key).await };
+    let mut objects = Vec::new();
+    for keys in keys.chunks(CONCURRENT_LOOKUPS) {
+        objects.extend(try_join_all(Vec::from_iter(keys.iter().map(lookup))).await?.into_iter().flatten());
+    }
+    Ok(objects)
+}
+
+pub(crate) async fn lookup_all_in(
+    transaction: &Transaction,
+    table: &Table,
+    keys: &[Term],
+) -> Result<Vec<Object>, TableError> {
+    let mut objects = Vec::new();
+    for key in keys {
+        objects.extend(transaction.lookup(table, key).await?);
+    }
+    Ok(objects)
 }
 
 /// A fingerprint of a read's result: the keys of the records and the commits that wrote them. It is the same

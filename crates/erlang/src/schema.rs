@@ -15,6 +15,7 @@ use crate::answer::{Answer, ErrorReply};
 use crate::copies::Copies;
 use crate::read::parse_name;
 use crate::reason::Reason;
+use crate::system_table::SystemTable;
 use crate::tables::Tables;
 
 /// Executes a schema request. Returns `None` if the request is not one.
@@ -33,6 +34,10 @@ pub(crate) async fn request(
         ("create_table", [name]) => create(tables, name, &Term::list([])).await?,
         ("create_table", [name, options]) => create(tables, name, options).await?,
         ("delete_table", [name]) => catalog.admin().drop_table(&tables.writable_name(name)?).await?,
+        ("delete_table", [name, annotation]) => {
+            let (name, annotation) = (tables.writable_name(name)?, parse_name(annotation, "an annotation")?);
+            catalog.admin().drop_table_if(&name, Some(&annotation)).await?;
+        }
         ("add_table_index", [name, attribute]) => {
             let (name, attribute) = (tables.writable_name(name)?, parse_name(attribute, "an attribute")?);
             catalog.admin().add_table_index(&name, &attribute).await?;
@@ -56,16 +61,13 @@ pub(crate) async fn request(
 /// The tables that Erlang nodes may use, whether local or remote.
 fn names(tables: &Tables) -> Term {
     let mut names = tables.catalog.directory().table_names();
-    names.retain(|name| tables.has_any_access(name));
+    names.retain(|name| tables.has_any_access(name) && !SystemTable::has_name(name));
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
 
 /// This node's name and the members of its cluster. Without a cluster, the name is `nil`.
 fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
-    if !tables.rights.may_call() {
-        let text = "Erlang nodes have no permissions; set erlang_user";
-        return Err(ErrorReply::new(Reason::NoPermission, text));
-    }
+    tables.check_may_call()?;
     let list = |names: Vec<String>| Term::list(names.into_iter().map(Term::from));
     Ok(Answer::value(&Term::map([
         (Term::atom("name"), Term::from(tables.catalog.router().member_name())),
@@ -133,7 +135,7 @@ fn parse_options(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
 }
 
 const OPTIONS: &str = "type, attributes, index, unique, access_mode, load_order, ram_copies, disc_copies, disc_only_copies, copies, storage, durability, \
-                       consistency, ttl_ms, max_entries, max_bytes, annotation";
+                       consistency, ttl_ms, max_entries, max_bytes, partitions, annotation";
 
 fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
     let word = || option_value_text(value);
@@ -157,6 +159,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "annotation" => builder.annotation(parse_name(value, "an annotation")?),
         "durability" => builder.durability(parse_durability(&word()?)?),
         "consistency" => builder.consistency(word()?.parse()?),
+        "partitions" => builder.partitioned(parse_partitions(value)?),
         "ttl_ms" => builder.ttl_ms(bound()?),
         "max_entries" => builder.max_entries(bound()?),
         "max_bytes" => builder.max_bytes(bound()?),
@@ -170,6 +173,11 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
 fn parse_load_order(value: &Term) -> Result<i32, ErrorReply> {
     let order = value.as_int().and_then(|order| i32::try_from(order).ok());
     order.ok_or_else(|| ErrorReply::new(Reason::BadSchema, "the load_order option must be an integer"))
+}
+
+fn parse_partitions(value: &Term) -> Result<u32, ErrorReply> {
+    // The schema refuses a number that is too large.
+    Ok(u32::try_from(parse_unsigned(value, "partitions")?).unwrap_or(u32::MAX))
 }
 
 fn kind(word: &str) -> Result<Kind, ErrorReply> {
@@ -216,7 +224,8 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
 /// `NoTable`, `NoQuorum`.
 pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, TableError> {
     let table = catalog.open(name).await?;
-    table.caught_up().await?;
+    // Unlike `info_anywhere`, this waits for the transactions that are being applied.
+    let size = table.count_rows().await?;
     let info = table.info_anywhere().await?;
     if table.is_remote() {
         catalog.admin().refresh_schema(name).await;
@@ -246,7 +255,9 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
         ("storage", word(schema.storage().to_string())),
         ("copies", Term::from(catalog.directory().current_placement(&schema).to_string().as_str())),
         ("load_order", Term::Int(schema.load_order().into())),
-        ("size", number(info.size)),
+        ("partitions", Term::Int(schema.partitions().unwrap_or(0).into())),
+        ("schema_version", Term::Int(schema.version().cast_signed())),
+        ("size", Term::Int(size.cast_signed())),
         ("memory_bytes", number(info.memory_bytes)),
     ];
     Ok(Term::map(facts.map(|(name, fact)| (Term::atom(name), fact))))

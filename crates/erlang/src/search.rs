@@ -181,6 +181,11 @@ impl Search {
         }
     }
 
+    /// Whether the search matches a record.
+    pub(crate) fn accepts(&self, table: &str, record: RecordRef<'_>) -> bool {
+        self.output.accepts(table, record)
+    }
+
     /// A query that finds only the records that match.
     fn exact_query(&self, table: &Table) -> Query {
         let (name, output) = (table.name(), self.output.clone());

@@ -103,9 +103,7 @@ impl ErlangServer {
         let addr = listener.local_addr().map_err(refused)?;
         let registration =
             Registration { epmd: config.epmd, name: config.name.short().into(), port: addr.port() };
-        let (attempts, subscriptions) = (Arc::default(), Arc::default());
-        let tables =
-            Tables { catalog, rights, max_answer_bytes: config.max_answer_bytes, attempts, subscriptions };
+        let tables = Tables::new(catalog, rights, config.max_answer_bytes);
         let limits = Limits { bytes: config.max_message_bytes, ..Limits::default() };
         let identity = Identity::new(config.name, config.cookie)?;
         let service = Arc::new(Service::new(identity, tables, config.functions, limits));

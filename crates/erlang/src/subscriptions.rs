@@ -83,7 +83,8 @@ pub(crate) async fn poll(tables: &Tables, table: &Term, id: &Term) -> Result<Ans
     let mut next = match timeout(POLL_WAIT, session.subscription.recv()).await {
         Ok(None) => return Err(ended()),
         Ok(event) => event,
-        Err(_) => None,
+        // A replica that is cut off from its group has no events either.
+        Err(_) => tables.readable(table)?.caught_up().await.map(|()| None)?,
     };
     let (mut events, mut count) = (Vec::new(), 0);
     while let Some(event) = next {
@@ -121,7 +122,7 @@ fn encode(table: &str, event: &Event, max_row_bytes: usize, out: &mut Vec<u8>) -
 
 fn records(table: &str, row: Option<&Row>, max_bytes: usize) -> Result<Vec<u8>, ErrorReply> {
     let objects = row.map(Object::all_in).unwrap_or_default();
-    answer::list(&objects, max_bytes, |object, out| answer::record(table, object, out))
+    answer::list(&objects, max_bytes, |object, out| answer::record(table, object.record(), out))
 }
 
 #[cfg(test)]
@@ -137,14 +138,7 @@ mod tests {
     async fn a_subscription_needs_read_permission_and_expires_when_idle() {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
-        let (attempts, subscriptions) = (Arc::default(), Arc::default());
-        let mut tables = Tables {
-            catalog,
-            rights: Arc::new(Everything),
-            max_answer_bytes: 1 << 20,
-            attempts,
-            subscriptions,
-        };
+        let mut tables = Tables::new(catalog, Arc::new(Everything), 1 << 20);
         let (table, id) = (Term::atom("t"), Term::Binary(vec![1]));
         subscribe(&tables, &table, &id).await.unwrap();
         tables.subscriptions.sweep();

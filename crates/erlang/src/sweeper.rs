@@ -1,4 +1,4 @@
-//! The process that frees the transaction attempts and subscriptions of idle clients.
+//! The process that frees the transaction attempts, subscriptions and conversations of idle clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,5 +19,6 @@ async fn run(service: Arc<Service>) -> ExitReason {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         service.tables.attempts.sweep();
         service.tables.subscriptions.sweep();
+        service.tables.conversations.sweep();
     }
 }

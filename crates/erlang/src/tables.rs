@@ -6,31 +6,42 @@ use std::sync::Arc;
 
 use mnemon_table::{Catalog, Table, TableError, TableVersion, check_whole};
 use mnemon_term::Term;
+use tokio::sync::Mutex;
 
 use crate::answer::{Answer, ErrorReply};
+use crate::conversation::Conversations;
 use crate::read::{Read, parse_name};
 use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
 use crate::subscriptions::{self, Subscriptions};
 use crate::transaction::open::OpenAttempts;
-use crate::transaction::{incremental, retried};
 use crate::write::Write;
-use crate::{schema, transaction};
+use crate::{application_nodes, locks, schema, snapshot, transaction};
 
 /// The names of the per-table requests, for error messages.
-const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
+const TABLE_REQUESTS: &str = "read, read_many, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info, page, subscribe, events";
 /// The names of the requests that are not sent to a table, for error messages.
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
                                transaction_open, transaction_next, transaction_close, transaction_commit, transaction_begin, \
-                               transaction_finish, system_info, add_table_copy, \
+                               transaction_finish, transaction_groups, transaction_outcome, lock, renew_locks, unlock, system_info, \
+                               application_nodes, put_application_node, snapshot_begin, continue, add_table_copy, \
                                del_table_copy, move_table_copy, change_table_copy_type, change_table_access_mode, \
-                               change_table_load_order, change_table_annotation, transform_table";
+                               change_table_load_order, change_table_annotation, change_table_partitions, \
+                               transform_table, transform_begin";
 
 /// Requests that examine many records.
-const LONG_REQUEST_NAMES: [&str; 7] =
-    ["page", "match_object", "select", "exact_select", "index_read", "all_keys", "clear_table"];
+const LONG_REQUEST_NAMES: [&str; 8] = [
+    "page",
+    "partial_page",
+    "match_object",
+    "select",
+    "exact_select",
+    "index_read",
+    "all_keys",
+    "clear_table",
+];
 
 /// The tables, with the permissions that apply to Erlang nodes.
 pub(crate) struct Tables {
@@ -39,6 +50,9 @@ pub(crate) struct Tables {
     pub(crate) max_answer_bytes: usize,
     pub(crate) attempts: Arc<OpenAttempts>,
     pub(crate) subscriptions: Arc<Subscriptions>,
+    pub(crate) conversations: Conversations,
+    /// Held by the task that clears the lock epoch of a table.
+    pub(crate) clearing_lock_epoch: Arc<Mutex<()>>,
 }
 
 /// Splits a request such as `{read, Key}`, or a bare atom, into its name and arguments.
@@ -69,6 +83,29 @@ pub(crate) fn mentions_long_request(requests: &[u8]) -> bool {
 }
 
 impl Tables {
+    pub(crate) fn new(catalog: Arc<Catalog>, rights: Arc<dyn Rights>, max_answer_bytes: usize) -> Self {
+        let (attempts, subscriptions, conversations, clearing_lock_epoch) = Default::default();
+        Self {
+            catalog,
+            rights,
+            max_answer_bytes,
+            attempts,
+            subscriptions,
+            conversations,
+            clearing_lock_epoch,
+        }
+    }
+
+    /// Checks the permission for requests that concern no table.
+    ///
+    /// # Errors
+    /// `no_permission`.
+    pub(crate) fn check_may_call(&self) -> Result<(), ErrorReply> {
+        let refusal =
+            || ErrorReply::new(Reason::NoPermission, "Erlang nodes have no permissions; set erlang_user");
+        self.rights.may_call().then_some(()).ok_or_else(refusal)
+    }
+
     /// Whether the table exists, so that its name counts as a registered process. Always `true` if the caller
     /// has no access to the table, to avoid revealing whether it exists.
     pub(crate) fn exists(&self, table: &str) -> bool {
@@ -199,29 +236,24 @@ impl Tables {
     /// # Errors
     /// The error reply for the caller.
     async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
-        match (verb, args) {
-            ("transaction", [reads, writes]) => {
-                transaction::commit(self, reads, writes).await.map(Reply::from)
+        let answer = match (verb, args) {
+            _ if verb.starts_with("transaction") => return transaction::request(self, verb, args).await,
+            ("lock", [owner, lock, has_locks]) => {
+                Box::pin(locks::acquire(self, owner, lock, has_locks)).await
             }
-            ("transaction_read", [reads, writes, wanted]) => {
-                transaction::read(self, reads, writes, wanted).await
-            }
-            ("transaction_open", [id, steps, wanted]) => incremental::open(self, id, steps, wanted).await,
-            ("transaction_next", [id, steps, wanted]) => incremental::next(self, id, steps, wanted).await,
-            ("transaction_begin", [id]) => retried::begin(self, id).await,
-            ("transaction_finish", [id, steps]) => retried::finish(self, id, steps).await,
-            ("transaction_close", [id]) => incremental::close(self, id),
-            ("transaction_commit", [steps]) => incremental::commit(self, steps).await,
-            _ => {
-                if let Some(answer) = schema::request(self, verb, args).await? {
-                    return Ok(answer.into());
-                }
-                match args.split_first() {
-                    Some((table, args)) => self.request_to(table, verb, args).await,
-                    None => Err(unknown(verb, 0, GLOBAL_REQUESTS)),
-                }
-            }
-        }
+            ("renew_locks", [owner]) => Box::pin(locks::renew(self, owner)).await,
+            ("unlock", [owner, held]) => Box::pin(locks::release(self, owner, held)).await,
+            ("application_nodes", []) => application_nodes::list(self).await,
+            ("put_application_node", [node, kind]) => application_nodes::put(self, node, kind).await,
+            ("snapshot_begin", [id, Term::List(names)]) => snapshot::begin(self, id, names).await,
+            ("continue", [id, response]) => self.conversations.resume(id, response).await,
+            _ => match (schema::request(self, verb, args).await?, args.split_first()) {
+                (Some(answer), _) => Ok(answer),
+                (None, Some((table, args))) => return self.request_to(table, verb, args).await,
+                (None, None) => Err(unknown_global(verb, 0)),
+            },
+        };
+        answer.map(Reply::from)
     }
 
     /// Executes a request to a table.
@@ -283,6 +315,10 @@ fn forbidden(what: &str, table: &str) -> ErrorReply {
         "Erlang nodes may not {what} the table {table:?}; they have the permissions of the user in the erlang_user setting"
     );
     ErrorReply::new(Reason::NoPermission, text)
+}
+
+pub(crate) fn unknown_global(verb: &str, count: usize) -> ErrorReply {
+    unknown(verb, count, GLOBAL_REQUESTS)
 }
 
 fn unknown(verb: &str, count: usize, known: &str) -> ErrorReply {

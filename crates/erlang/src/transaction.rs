@@ -9,9 +9,10 @@
 //! The total cost of these two requests is quadratic in the number of reads. The Elixir client uses the
 //! requests of [`incremental`] instead.
 
+mod context;
 pub(crate) mod incremental;
 pub(crate) mod open;
-pub(crate) mod retried;
+mod retried;
 mod retry_loop;
 #[cfg(test)]
 mod tests;
@@ -22,14 +23,13 @@ use mnemon_table::{Table, TableError, Transaction};
 use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
+use crate::locks::{self, Lock};
 use crate::read::{Read, token};
 use crate::reason::Reason;
 use crate::reply::{Found, Reply};
-use crate::tables::{Tables, split_request};
+use crate::tables::{Tables, split_request, unknown_global};
 use crate::write::Write;
-
-/// The maximum number of reads and writes in a transaction.
-const MAX_STEPS: usize = 10_000;
+use context::Context;
 
 /// An operation on a table. It is parsed again on each attempt, because the schema may have changed.
 struct Step<'t> {
@@ -59,15 +59,57 @@ impl From<ErrorReply> for RollbackReason {
     }
 }
 
+/// Executes a request whose name begins with `transaction`.
+pub(crate) async fn request(tables: &Tables, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
+    let reply = match (verb, args) {
+        ("transaction", [reads, writes]) => commit(tables, reads, writes).await.map(Reply::from),
+        ("transaction_read", [reads, writes, wanted]) => read(tables, reads, writes, wanted).await,
+        ("transaction_open", [id, steps, wanted, rest @ ..]) => {
+            incremental::open(tables, id, steps, wanted, &Context::parse(rest)?).await
+        }
+        ("transaction_next", [id, steps, wanted, rest @ ..]) => {
+            incremental::next(tables, id, steps, wanted, &Context::parse(rest)?).await
+        }
+        ("transaction_begin", [id]) => retried::begin(tables, id).await,
+        ("transaction_finish", [id, steps, rest @ ..]) => {
+            retried::finish(tables, id, steps, &Context::parse(rest)?).await
+        }
+        ("transaction_close", [id]) => incremental::close(tables, id),
+        ("transaction_commit", [steps, rest @ ..]) => {
+            incremental::commit(tables, steps, &Context::parse(rest)?).await
+        }
+        ("transaction_groups", [Term::List(names), rest @ ..]) => {
+            Context::parse(rest)?.list_groups(tables, names).await.map(Reply::from)
+        }
+        ("transaction_outcome", [id]) => context::outcome(tables, id).await.map(Reply::from),
+        _ => Err(unknown_global(verb, args.len())),
+    };
+    match reply {
+        // A client that sends no context cannot queue for a lock, but it retries after a conflict.
+        Err(ErrorReply { reason: Reason::Locked, detail: Some(access), .. })
+            if !matches!(args.last(), Some(Term::Map(_))) =>
+        {
+            Box::pin(locks::await_release(tables, &Lock::parse(&access)?)).await?;
+            Err(ErrorReply::new(
+                Reason::Conflict,
+                "another transaction has locked the data; retry the transaction",
+            ))
+        }
+        reply => reply,
+    }
+}
+
 /// Handles `{transaction, [{Table, Request, Token}], [{Table, Request}]}`. Replies `{ok, Results}` with the
 /// results of the writes.
-pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, ErrorReply> {
+async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, ErrorReply> {
     let (reads, writes) = (parse_reads(tables, reads)?, parse_writes(tables, writes)?);
     let body = |transaction: Transaction| {
         let (reads, writes) = (&reads, &writes);
         async move {
             check(&transaction, reads).await?;
-            apply(tables, &transaction, writes).await
+            let results = apply(tables, &transaction, writes).await?;
+            let steps = Vec::from_iter(reads.iter().chain(writes));
+            Context::default().prepare_commit(tables, &transaction, &steps).await.map(|()| results)
         }
     };
     let results = tables.catalog.transaction(body).await?;
@@ -76,12 +118,7 @@ pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Resu
 
 /// Handles `{transaction_read, Reads, Writes, {Table, Request}}`. Replies `{ok, Result, Token}` as seen after
 /// these reads and writes.
-pub(crate) async fn read(
-    tables: &Tables,
-    reads: &Term,
-    writes: &Term,
-    wanted: &Term,
-) -> Result<Reply, ErrorReply> {
+async fn read(tables: &Tables, reads: &Term, writes: &Term, wanted: &Term) -> Result<Reply, ErrorReply> {
     let (reads, writes) = (parse_reads(tables, reads)?, parse_writes(tables, writes)?);
     let wanted = match wanted {
         Term::Tuple(parts) => match &**parts {
@@ -90,6 +127,7 @@ pub(crate) async fn read(
         },
         _ => return Err(malformed()),
     };
+    Context::default().check_read(tables, &wanted).await?;
     let max_bytes = tables.max_answer_bytes;
     let body = |transaction: Transaction| {
         let (reads, writes, wanted) = (&reads, &writes, &wanted);
@@ -122,7 +160,7 @@ impl Step<'_> {
     fn read(&self) -> Result<Read, ErrorReply> {
         Read::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text =
-                format!("{} is not a valid read in a transaction; use read, index_read, match_object, select, page or all_keys", self.verb);
+                format!("{} is not a valid read in a transaction; use read, read_many, index_read, match_object, select, page or all_keys", self.verb);
             ErrorReply::request(text)
         })
     }
@@ -178,9 +216,6 @@ fn each<'t>(
     read: impl Fn(&'t [Term]) -> Result<Step<'t>, ErrorReply>,
 ) -> Result<Vec<Step<'t>>, ErrorReply> {
     let Term::List(steps) = steps else { return Err(malformed()) };
-    if steps.len() > MAX_STEPS {
-        return Err(too_many_steps());
-    }
     let read = |step: &'t Term| if let Term::Tuple(parts) = step { read(parts) } else { Err(malformed()) };
     steps.iter().map(read).collect()
 }
@@ -193,11 +228,6 @@ fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Ste
 fn conflict(table: &Table) -> ErrorReply {
     let text = format!("the data read from table {:?} has changed; retry the transaction", table.name());
     ErrorReply::new(Reason::Conflict, text)
-}
-
-fn too_many_steps() -> ErrorReply {
-    let text = format!("a transaction is limited to {MAX_STEPS} reads and as many writes; split it");
-    ErrorReply::new(Reason::TooLarge, text)
 }
 
 fn malformed() -> ErrorReply {

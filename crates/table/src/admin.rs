@@ -12,6 +12,7 @@ mod migration;
 mod repair;
 
 pub use allocator::{GroupAllocator, GroupPlace};
+pub use alter::record_change::RecordChange;
 pub use alter::storage::StorageController;
 pub use backup::bulk_load::BulkLoad;
 pub use backup::cut::{Cut, CutRows, CutTable};

@@ -40,8 +40,8 @@ mod type_faults;
 
 pub use admin::{
     Admin, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, GroupAllocator, GroupPlace,
-    LayoutChange, MissingTable, Pages, RestoreInto, RowReplacement, StorageController, TableChange,
-    TableSnapshot,
+    LayoutChange, MissingTable, Pages, RecordChange, RestoreInto, RowReplacement, StorageController,
+    TableChange, TableSnapshot,
 };
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
 pub use batch::epoch_checks;

@@ -146,6 +146,12 @@ impl Schema {
         self.0.annotation.as_deref()
     }
 
+    /// Set while Erlang clients use explicit locks on the table. Their transactions then check for such locks.
+    #[must_use]
+    pub fn lock_epoch(&self) -> Option<u64> {
+        self.0.lock_epoch
+    }
+
     /// When commits are synced, if the table is kept on disk.
     pub fn durability(&self) -> Durability {
         self.0.durability

@@ -69,6 +69,12 @@ impl Transaction {
         Self(shared)
     }
 
+    /// Gives the commit of this attempt an ID. Call it after the attempt's last operation. The attempt conflicts if
+    /// its tables are not in the ID's groups.
+    pub fn set_commit_id(&self, id: cross_group::CommitId) {
+        self.0.attempt.lock().commit_id = Some(Box::new(id));
+    }
+
     /// Whether the table's rows are on this node and in the transaction's replication group. If not, call
     /// [`Self::run_elsewhere`] before accessing a row. The barrier of another table does not cover fenced rows,
     /// which may already be outdated in this group.

@@ -30,8 +30,10 @@ fn compile(place: &Path) {
         .filter(|path| path.extension().is_some_and(|extension| extension == "erl"));
     run(place, Command::new("erlc").args(sources));
     run(place, Command::new("elixirc").arg(workspace().join("clients/elixir/lib/mnemon.ex")));
-    std::fs::copy(client.join("src/mnemon_client.app.src"), place.join("mnemon_client.app"))
-        .expect("it can be copied");
+    for (directory, name) in [("src", "mnemon_client"), ("alias/src", "mnemon")] {
+        let source = client.join(directory).join(format!("{name}.app.src"));
+        std::fs::copy(source, place.join(format!("{name}.app"))).expect("it can be copied");
+    }
 }
 
 /// Calls `main` of a module with the arguments and the node names.

@@ -1,12 +1,13 @@
 //! Requests that change the replicas or settings of an existing table.
 
 use mnemon_table::CopyChange;
-use mnemon_table::schema::{AccessMode, Storage};
+use mnemon_table::schema::{AccessMode, Placement, Schema, Storage};
 use mnemon_term::Term;
 
-use super::{parse_load_order, transformation};
+use super::{parse_load_order, parse_partitions, transformation};
 use crate::answer::{Answer, ErrorReply};
 use crate::read::parse_name;
+use crate::reason::Reason;
 use crate::tables::Tables;
 
 /// Executes a change. Returns `None` if the request is not one.
@@ -54,6 +55,20 @@ pub(super) async fn request(
             let (name, old, new) =
                 (name()?, parse_name(old, "an annotation")?, parse_name(new, "an annotation")?);
             catalog.admin().change_table_annotation(&name, &old, &new).await?;
+        }
+        ("change_table_partitions", [count]) => {
+            let (name, count) = (name()?, parse_partitions(count)?);
+            let schema = Schema::clone(&catalog.open(&name).await?.schema());
+            let (Placement::Count(copies), Some(_)) = (schema.placement(), schema.partitions()) else {
+                return Err(ErrorReply::new(
+                    Reason::Unsupported,
+                    format!("table {name:?} is not partitioned"),
+                ));
+            };
+            Box::pin(catalog.admin().partition_table(&name, count, *copies, None)).await?;
+        }
+        ("transform_begin", [id, attributes, annotation]) => {
+            return transformation::begin(tables, table, id, attributes, annotation).await.map(Some);
         }
         ("transform_table", [attributes, annotation, Term::List(pairs)]) => {
             transformation::run(tables, table, attributes, annotation, pairs).await?;

@@ -5,14 +5,59 @@ use std::collections::HashMap;
 use mnemon_table::TableError;
 use mnemon_table::schema::{Attribute, IndexSpec, Schema, SchemaBuilder};
 use mnemon_term::{Record, RecordRef, Term};
+use tokio::runtime::Handle;
 
-use crate::answer::ErrorReply;
+use crate::answer::{Answer, ErrorReply};
+use crate::conversation::Partner;
 use crate::read::parse_name;
 use crate::tables::Tables;
 
-/// Replaces every record. Fails with `conflict`, and changes nothing, if the table has a record that is not in
-/// `pairs`. That reveals data, so it also requires read permission. The same happens if `annotation` is `{Old, New}`, and
-/// the table's is not `Old`.
+/// Handles `{transform_begin, Table, Id, Attributes, Annotation}`. The client responds to each batch with the new values
+/// of at least its first record, and receives the rest again. Records that change meanwhile are sent again too.
+pub(super) async fn begin(
+    tables: &Tables,
+    table: &Term,
+    id: &Term,
+    attributes: &Term,
+    annotation: &Term,
+) -> Result<Answer, ErrorReply> {
+    let (source, schema) = schemas(tables, table, attributes, annotation)?;
+    let (catalog, name, runtime) = (tables.catalog.clone(), source.name().to_owned(), Handle::current());
+    let transform = async move |partner| {
+        let change = move |old: &[RecordRef<'_>]| {
+            let refused =
+                |refusal: ErrorReply| TableError::BadRecord { table: name.clone(), cause: refusal.text };
+            runtime.block_on(ask_client(&partner, &name, old)).map_err(refused)
+        };
+        catalog.admin().transform_in_batches(source, schema, Box::new(change)).await?;
+        Ok(())
+    };
+    tables.conversations.begin(id, transform).await
+}
+
+async fn ask_client(
+    partner: &Partner,
+    table: &str,
+    old: &[RecordRef<'_>],
+) -> Result<Vec<Record>, ErrorReply> {
+    let mut new = Vec::with_capacity(old.len());
+    while new.len() < old.len() {
+        let malformed =
+            || ErrorReply::request("the response must list the new values of one or more of the records");
+        let (sent, Term::List(results)) = partner.exchange(table, &old[new.len()..]).await? else {
+            return Err(malformed());
+        };
+        (1..=sent).contains(&results.len()).then_some(()).ok_or_else(malformed)?;
+        for result in &results {
+            let Term::List(values) = result else { return Err(malformed()) };
+            new.push(Record::new(values).map_err(TableError::from)?);
+        }
+    }
+    Ok(new)
+}
+
+/// Handles `{transform_table, Table, Attributes, Annotation, Pairs}`. Fails with `conflict`, and changes nothing, if the
+/// table has a record that is not in `pairs`.
 pub(super) async fn run(
     tables: &Tables,
     table: &Term,
@@ -20,6 +65,21 @@ pub(super) async fn run(
     annotation: &Term,
     pairs: &[Term],
 ) -> Result<(), ErrorReply> {
+    let (source, schema) = schemas(tables, table, attributes, annotation)?;
+    let records = pairs.iter().map(parse_pair).collect::<Result<HashMap<_, _>, _>>()?;
+    let change = move |old: RecordRef<'_>| records.get(old.as_bytes()).cloned().ok_or(TableError::Conflict);
+    tables.catalog.admin().transform_from(source, schema, change).await?;
+    Ok(())
+}
+
+/// The table's current schema and its next one. Fails with `conflict` if `annotation` is `{Old, New}`, and the table's is
+/// not `Old`. A transformation reveals data, so it also requires read permission.
+fn schemas(
+    tables: &Tables,
+    table: &Term,
+    attributes: &Term,
+    annotation: &Term,
+) -> Result<(Schema, Schema), ErrorReply> {
     tables.writable_name(table)?;
     let source = Schema::clone(&tables.readable(table)?.schema());
     tables.check_memory()?;
@@ -32,10 +92,7 @@ pub(super) async fn run(
     };
     let builder = with_attributes(&source, super::attributes(attributes)?);
     let schema = builder.annotation(parse_name(annotation, "an annotation")?).build()?;
-    let records = pairs.iter().map(parse_pair).collect::<Result<HashMap<_, _>, _>>()?;
-    let change = move |old: RecordRef<'_>| records.get(old.as_bytes()).cloned().ok_or(TableError::Conflict);
-    tables.catalog.admin().transform_from(source, schema, change).await?;
-    Ok(())
+    Ok((source, schema))
 }
 
 /// Replaces the attributes. As in Mnesia, indexes keep their positions.

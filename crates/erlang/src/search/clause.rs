@@ -75,7 +75,7 @@ impl Clause {
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorReply> {
         if matches!(self.result, Expression::Record) {
-            return answer::record(table, object, out);
+            return answer::record(table, object.record(), out);
         }
         let result = scope.result(&self.result)?;
         mnemon_etf::encode_bare(result.view(), out)

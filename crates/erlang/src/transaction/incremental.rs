@@ -11,8 +11,9 @@
 use mnemon_table::{TableError, Transaction};
 use mnemon_term::Term;
 
+use super::context::Context;
 use super::open::{OpenAttempt, Size};
-use super::{MAX_STEPS, RollbackReason, Step, conflict, reply_after_rollback, retried, step, too_many_steps};
+use super::{RollbackReason, Step, conflict, reply_after_rollback, retried, step};
 use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::read::content_token;
@@ -71,15 +72,17 @@ pub(super) struct ReadRequest<'t> {
 }
 
 /// Handles `{transaction_open, Id, Steps, {Table, Read}}`. Replies `{ok, Result, Token}`.
-pub(crate) async fn open(
+pub(super) async fn open(
     tables: &Tables,
     id: &Term,
     steps: &Term,
     wanted: &Term,
+    context: &Context,
 ) -> Result<Reply, ErrorReply> {
     let id = parse_id(id)?;
     drop(tables.attempts.take(id));
     let request = &ReadRequest::parse(tables, steps, wanted)?;
+    context.check_read(tables, &request.wanted).await?;
     if let Some(attempt) = tables.attempts.begin(tables.catalog.clone()).await
         && let Some(reply) = request.run_and_store(tables, id, attempt).await?
     {
@@ -97,15 +100,17 @@ pub(crate) async fn open(
 
 /// Handles `{transaction_next, Id, NewSteps, {Table, Read}}`. Replies `{ok, Result, Token}`. Any error closes
 /// the attempt, because only some of the steps may have been applied to it.
-pub(crate) async fn next(
+pub(super) async fn next(
     tables: &Tables,
     id: &Term,
     steps: &Term,
     wanted: &Term,
+    context: &Context,
 ) -> Result<Reply, ErrorReply> {
     let id = parse_id(id)?;
     let attempt = tables.attempts.take(id).ok_or_else(not_open)?;
     let request = ReadRequest::parse(tables, steps, wanted)?;
+    context.check_read(tables, &request.wanted).await?;
     if attempt.retried.is_some() {
         return retried::next(tables, (id, attempt), &request, (steps, wanted)).await;
     }
@@ -118,16 +123,20 @@ pub(super) fn not_open() -> ErrorReply {
 }
 
 /// Handles `{transaction_close, Id}`.
-pub(crate) fn close(tables: &Tables, id: &Term) -> Result<Reply, ErrorReply> {
+pub(super) fn close(tables: &Tables, id: &Term) -> Result<Reply, ErrorReply> {
     drop(tables.attempts.take(parse_id(id)?));
     Ok(Answer::ok().into())
 }
 
 /// Handles `{transaction_commit, Steps}`. Replies `{ok, Results}` with the results of the writes.
-pub(crate) async fn commit(tables: &Tables, steps: &Term) -> Result<Reply, ErrorReply> {
+pub(super) async fn commit(tables: &Tables, steps: &Term, context: &Context) -> Result<Reply, ErrorReply> {
     let (log, _) = parse_log(tables, steps)?;
-    let log = &log;
-    let body = |transaction: Transaction| async move { replay(tables, &transaction, log).await };
+    let (log, steps) = (&log, &Vec::from_iter(log.iter().map(Logged::step)));
+    let body = |transaction: Transaction| async move {
+        context.check_groups(tables, steps).await?;
+        let results = replay(tables, &transaction, log).await?;
+        context.prepare_commit(tables, &transaction, steps).await.map(|()| results)
+    };
     let results = tables.catalog.transaction(body).await?;
     Ok(Answer::value(&Term::List(results)).into())
 }
@@ -141,8 +150,7 @@ impl<'t> ReadRequest<'t> {
         let Term::Tuple(parts) = wanted else { return Err(malformed()) };
         let [table, request] = &**parts else { return Err(malformed()) };
         let wanted = step(tables.readable(table)?, request, &[])?;
-        let rest =
-            Size { reads: 1, writes: 0, encoded_bytes: encoded.len(), has_search: is_long(wanted.verb) };
+        let rest = Size { steps: 1, encoded_bytes: encoded.len(), has_search: is_long(wanted.verb) };
         Ok(Self { log, wanted, size: log_size.plus(rest) })
     }
 
@@ -157,8 +165,7 @@ impl<'t> ReadRequest<'t> {
     /// Adds the request's size and tables to an attempt. Returns `false` if a table was replaced.
     pub(super) fn admit(&self, attempt: &mut OpenAttempt) -> Result<bool, ErrorReply> {
         attempt.size = attempt.size.plus(self.size);
-        // As in `transaction_read`, the limit applies to the steps before the requested read.
-        check_limits(attempt.size.reads - 1, attempt.size.writes)?;
+        attempt.size.check()?;
         Ok(attempt.record_tables(&self.log) && attempt.record_table(&self.wanted.table))
     }
 
@@ -212,30 +219,23 @@ pub(super) async fn replay(
 /// Parses a list of steps. The returned size does not include their encoded size.
 pub(super) fn parse_log<'t>(tables: &Tables, steps: &'t Term) -> Result<(Vec<Logged<'t>>, Size), ErrorReply> {
     let Term::List(steps) = steps else { return Err(malformed()) };
-    let (mut log, mut size) = (Vec::new(), Size::default());
+    let (mut log, mut size) = (Vec::new(), Size { steps: steps.len(), ..Size::default() });
     for entry in steps {
         let Term::Tuple(parts) = entry else { return Err(malformed()) };
         match &**parts {
             [table, request, Term::Binary(token)] => {
                 let read = step(tables.readable(table)?, request, token)?;
-                size.reads += 1;
                 size.has_search |= is_long(read.verb);
                 log.push(Logged::Read(read));
             }
             [table, request] => {
                 let table = tables.writable(table, split_request(request)?.0)?;
-                size.writes += 1;
                 log.push(Logged::Write(step(table, request, &[])?));
             }
             _ => return Err(malformed()),
         }
-        check_limits(size.reads, size.writes)?;
     }
     Ok((log, size))
-}
-
-pub(super) fn check_limits(reads: usize, writes: usize) -> Result<(), ErrorReply> {
-    if reads.max(writes) > MAX_STEPS { Err(too_many_steps()) } else { Ok(()) }
 }
 
 /// Parses the ID that a client chose for an attempt or a subscription.

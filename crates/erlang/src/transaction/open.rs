@@ -18,9 +18,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::incremental::Logged;
 use super::retried::Retried;
 use super::retry_loop::RetryLoop;
+use crate::answer::ErrorReply;
+use crate::reason::Reason;
 
 /// The memory budget of all open attempts.
 const MAX_BYTES: usize = 256 << 20;
+/// The share of that budget that one attempt may have.
+const MAX_BYTES_PER_ATTEMPT: usize = MAX_BYTES / 2;
 /// The initial charge for an attempt. It limits the number of open attempts to 4,096.
 const ATTEMPT_BYTES: u32 = 64 << 10;
 /// The charge for a step, in addition to its encoded size.
@@ -36,8 +40,7 @@ pub(super) const IDLE_SWEEPS: u32 = 5;
 /// The size of a transaction, or of the part of it that one request contains.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
-    pub(super) reads: usize,
-    pub(super) writes: usize,
+    pub(super) steps: usize,
     pub(super) encoded_bytes: usize,
     pub(super) has_search: bool,
 }
@@ -45,17 +48,28 @@ pub(super) struct Size {
 impl Size {
     pub(super) fn plus(self, other: Self) -> Self {
         Self {
-            reads: self.reads + other.reads,
-            writes: self.writes + other.writes,
+            steps: self.steps + other.steps,
             encoded_bytes: self.encoded_bytes + other.encoded_bytes,
             has_search: self.has_search || other.has_search,
         }
     }
 
+    /// Fails if an attempt of this size could never stay open, so that each further read would replay all steps.
+    pub(super) fn check(self) -> Result<(), ErrorReply> {
+        if self.memory_bytes() <= MAX_BYTES_PER_ATTEMPT {
+            return Ok(());
+        }
+        let text = format!(
+            "the transaction needs more than {} MiB on the node; split it",
+            MAX_BYTES_PER_ATTEMPT >> 20
+        );
+        Err(ErrorReply::new(Reason::TooLarge, text))
+    }
+
     /// The estimated memory use of an attempt of this size.
     fn memory_bytes(self) -> usize {
         let searches = if self.has_search { SEARCHES_BYTES } else { 0 };
-        self.encoded_bytes + (self.reads + self.writes) * STEP_BYTES + searches
+        self.encoded_bytes + self.steps * STEP_BYTES + searches
     }
 }
 

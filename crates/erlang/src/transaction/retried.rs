@@ -6,9 +6,8 @@
 use mnemon_table::{TableError, Transaction};
 use mnemon_term::Term;
 
-use super::incremental::{
-    Logged, ReadRequest, ReplayError, check_limits, not_open, parse_id, parse_log, replay,
-};
+use super::context::Context;
+use super::incremental::{Logged, ReadRequest, ReplayError, not_open, parse_id, parse_log, replay};
 use super::open::{OpenAttempt, Size};
 use super::retry_loop::{AttemptEnd, RetryLoop};
 use crate::answer::{Answer, ErrorReply};
@@ -30,7 +29,7 @@ impl Retried {
 }
 
 /// Handles `{transaction_begin, Id}`. Continues the retry loop of this ID after a conflict, or starts a new one.
-pub(crate) async fn begin(tables: &Tables, id: &Term) -> Result<Reply, ErrorReply> {
+pub(super) async fn begin(tables: &Tables, id: &Term) -> Result<Reply, ErrorReply> {
     let id = parse_id(id)?;
     let awaits_run = |retried: &Retried| retried.steps.is_none() && !retried.retries.has_expired();
     let mut attempt = match tables.attempts.take(id).filter(|of| of.retried.as_ref().is_some_and(awaits_run))
@@ -45,15 +44,25 @@ pub(crate) async fn begin(tables: &Tables, id: &Term) -> Result<Reply, ErrorRepl
 }
 
 /// Handles `{transaction_finish, Id, NewSteps}`. Replies `{ok, Results}` with the results of the new writes.
-pub(crate) async fn finish(tables: &Tables, id: &Term, steps: &Term) -> Result<Reply, ErrorReply> {
+pub(super) async fn finish(
+    tables: &Tables,
+    id: &Term,
+    steps: &Term,
+    context: &Context,
+) -> Result<Reply, ErrorReply> {
     let id = parse_id(id)?;
     let mut attempt = tables.attempts.take(id).ok_or_else(not_open)?;
-    let (log, size) = parse_log(tables, steps)?;
-    check_limits(attempt.size.reads + size.reads, attempt.size.writes + size.writes)?;
     let earlier = take_steps(&mut attempt)?;
+    let (earlier_log, log) = (parse_log(tables, &earlier)?.0, parse_log(tables, steps)?.0);
+    let all = Vec::from_iter(earlier_log.iter().chain(&log).map(Logged::step));
     let apply = |transaction: Transaction| {
-        let log = &log;
-        async move { replay(tables, &transaction, log).await }
+        let (log, all) = (&log, &all);
+        async move {
+            context.check_groups(tables, all).await?;
+            let results = replay(tables, &transaction, log).await?;
+            context.prepare_commit(tables, &transaction, all).await?;
+            Ok(results)
+        }
     };
     let (results, _) = run(tables, (id, attempt), (&earlier, &log), apply, true).await?;
     Ok(Answer::value(&Term::List(results)).into())

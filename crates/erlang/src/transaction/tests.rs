@@ -8,9 +8,9 @@ use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Schema;
 
-use super::incremental::{close, commit, next, open};
+use super::incremental::close;
 use super::open::{IDLE_SWEEPS, OpenAttempts};
-use super::retried::{begin, finish};
+use super::retried::begin;
 use super::retry_loop::ATTEMPT_LIMIT;
 use super::*;
 use crate::rights::Everything;
@@ -22,15 +22,25 @@ async fn server() -> Tables {
     let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
     catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
     let attempts = Arc::new(OpenAttempts::with_budget(100 << 10));
-    let tables = Tables {
-        catalog,
-        rights: Arc::new(Everything),
-        max_answer_bytes: 1 << 20,
-        attempts,
-        subscriptions: Arc::default(),
-    };
+    let tables = Tables { attempts, ..Tables::new(catalog, Arc::new(Everything), 1 << 20) };
     assert!(commit(&tables, &Term::list([write(1, 0), write(2, 0)])).await.is_ok());
     tables
+}
+
+async fn open(tables: &Tables, id: &Term, steps: &Term, wanted: &Term) -> Result<Reply, ErrorReply> {
+    incremental::open(tables, id, steps, wanted, &Context::default()).await
+}
+
+async fn next(tables: &Tables, id: &Term, steps: &Term, wanted: &Term) -> Result<Reply, ErrorReply> {
+    incremental::next(tables, id, steps, wanted, &Context::default()).await
+}
+
+async fn commit(tables: &Tables, steps: &Term) -> Result<Reply, ErrorReply> {
+    incremental::commit(tables, steps, &Context::default()).await
+}
+
+async fn finish(tables: &Tables, id: &Term, steps: &Term) -> Result<Reply, ErrorReply> {
+    retried::finish(tables, id, steps, &Context::default()).await
 }
 
 fn id(number: u8) -> Term {

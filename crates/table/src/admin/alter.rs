@@ -6,6 +6,7 @@ pub(super) mod goal;
 pub(super) mod indexes;
 pub(super) mod moving;
 pub(super) mod partition_settings;
+pub(super) mod record_change;
 pub(super) mod settings;
 pub(super) mod storage;
 pub(super) mod transform;

@@ -46,6 +46,11 @@ impl Drop for UndefinedTableGuard<'_> {
     }
 }
 
+fn check_annotation(table: &TableVersion, expected: Option<&str>) -> Result<(), TableError> {
+    let is_expected = expected.is_none_or(|text| text == table.schema().annotation().unwrap_or_default());
+    is_expected.then_some(()).ok_or(TableError::Conflict)
+}
+
 impl Admin {
     /// Creates a table. If another node is creating a table of this name, waits for the outcome: this returns
     /// `TableExists` once that table is usable here, and creates the table if the other attempt fails.
@@ -145,25 +150,37 @@ impl Admin {
             if self.cancel_creation(name).await? {
                 return Ok(());
             }
+            self.drop_table_if(name, None).await
+        })
+    }
+
+    /// Drops a table that has been created. With `annotation`, it does not drop another table that has taken the name.
+    ///
+    /// # Errors
+    /// `Conflict` if the table has another annotation; otherwise the same as `drop_table`.
+    pub fn drop_table_if<'f>(&'f self, name: &'f str, annotation: Option<&'f str>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.directory().check_placeable(name)?;
             if self.directory().is_replicated(name) {
                 // Catch up with the main group, because another node may have just moved the table.
                 self.groups().main(name)?.read().await?;
             }
             match self.directory().placeholder_named(name) {
                 Some(placeholder) if database_number(name).is_none() => {
-                    Box::pin(self.drop_placed(name, placeholder)).await
+                    Box::pin(self.drop_placed(name, placeholder, annotation)).await
                 }
                 Some(_) if self.directory().is_lost(name) => Box::pin(self.reset_database(name)).await,
-                _ => self.drop_here(name).await.map_err(TableError::after_routing),
+                _ => self.drop_here(name, annotation).await.map_err(TableError::after_routing),
             }
         })
     }
 
     /// Drops a local table, or a table of the main group.
-    async fn drop_here(&self, name: &str) -> Result<(), TableError> {
+    async fn drop_here(&self, name: &str, annotation: Option<&str>) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.directory().alterable_table(name)?;
         table.check_replaceable()?;
+        check_annotation(table, annotation)?;
         if table.id().is_shared() && !self.groups().is_main(table.store()) {
             // The table has moved during the wait.
             return Err(TableError::Transforming(name.to_owned()));

@@ -239,10 +239,12 @@ impl<'m> Copying<'m> {
     async fn map(&mut self, mut changes: Vec<RowChange>) -> Result<Vec<RowChange>, TableError> {
         let Some(mapping) = self.mapping.take_if(|_| !changes.is_empty()) else { return Ok(changes) };
         let mapped = mnemon_platform::spawn_blocking(move || {
-            let mapped = changes.iter_mut().try_for_each(|change| match change {
-                RowChange::Put(row) => mapping(row).map(|new| *row = new),
-                RowChange::Delete(_) => Ok(()),
-            });
+            let rows = Vec::from_iter(changes.iter_mut().filter_map(|change| match change {
+                RowChange::Put(row) => Some(row),
+                RowChange::Delete(_) => None,
+            }));
+            let mapped = mapping(&Vec::from_iter(rows.iter().map(|row| (**row).clone())));
+            let mapped = mapped.map(|new| rows.into_iter().zip(new).for_each(|(row, new)| *row = new));
             (mapping, mapped.map(|()| changes))
         });
         let (mapping, changes) = mapped.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;

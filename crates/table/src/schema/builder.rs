@@ -49,6 +49,7 @@ impl SchemaBuilder {
             annotation: None,
             reshaped_by: None,
             collations: Vec::new(),
+            lock_epoch: None,
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -109,6 +110,11 @@ impl SchemaBuilder {
     /// Records that a named migration was applied.
     pub fn migration(mut self, name: impl Into<String>) -> Self {
         self.definition.migrations.push(name.into());
+        self
+    }
+
+    pub(crate) fn lock_epoch(mut self, epoch: Option<u64>) -> Self {
+        self.definition.lock_epoch = epoch;
         self
     }
 

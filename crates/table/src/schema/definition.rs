@@ -63,6 +63,8 @@ pub(crate) struct Definition {
     /// The collations of the first attributes. The remaining ones are plain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) collations: Vec<Collation>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lock_epoch: Option<u64>,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }

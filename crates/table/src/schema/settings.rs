@@ -7,7 +7,7 @@ use super::definition::Definition;
 use super::{AccessMode, Schema};
 use crate::TableError;
 
-/// A table's indexes, collations, access mode, time to live, bounds, load order and annotation.
+/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation and lock epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
@@ -18,11 +18,12 @@ pub(crate) struct Settings {
     max_bytes: Option<u64>,
     load_order: i32,
     annotation: Option<String>,
+    lock_epoch: Option<u64>,
 }
 
 impl Schema {
     pub(crate) fn settings(&self) -> Settings {
-        let Definition { access, ttl_ms, max_entries, max_bytes, load_order, .. } = self.0;
+        let Definition { access, ttl_ms, max_entries, max_bytes, load_order, lock_epoch, .. } = self.0;
         let (indexes, annotation) = (self.index_ids().to_vec(), self.0.annotation.clone());
         Settings {
             indexes,
@@ -33,6 +34,7 @@ impl Schema {
             max_bytes,
             load_order,
             annotation,
+            lock_epoch,
         }
     }
 
@@ -45,8 +47,17 @@ impl Schema {
 
     /// Returns this schema with other settings, under the given version.
     pub(crate) fn with_settings(&self, settings: Settings, version: u64) -> Result<Self, TableError> {
-        let Settings { indexes, collations, access, ttl_ms, max_entries, max_bytes, load_order, annotation } =
-            settings;
+        let Settings {
+            indexes,
+            collations,
+            access,
+            ttl_ms,
+            max_entries,
+            max_bytes,
+            load_order,
+            annotation,
+            lock_epoch,
+        } = settings;
         Self::try_from(Definition {
             indexes,
             collations,
@@ -56,6 +67,7 @@ impl Schema {
             max_bytes,
             load_order,
             annotation,
+            lock_epoch,
             version,
             ..self.0.clone()
         })

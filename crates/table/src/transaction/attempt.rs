@@ -14,6 +14,7 @@ use mnemon_term::RecordRef;
 use smallvec::SmallVec;
 
 use super::consistent::AttemptView;
+use super::cross_group::CommitId;
 use super::nested::Scopes;
 use super::remote::RemoteAttempt;
 use super::retry_queues::ContestedRow;
@@ -93,6 +94,7 @@ pub(crate) struct Attempt {
     pub(super) is_served: bool,
     /// Set if the attempt runs on another node or in a partition. It then has no read set or writes here.
     pub(super) remote: Option<Box<RemoteAttempt>>,
+    pub(super) commit_id: Option<Box<CommitId>>,
 }
 
 impl Attempt {

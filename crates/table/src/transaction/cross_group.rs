@@ -5,6 +5,7 @@
 
 mod attempt;
 mod call;
+mod commit_id;
 mod contention;
 mod coordinator;
 mod point_reads;
@@ -18,6 +19,7 @@ mod validation;
 
 pub use attempt::{CrossGroupAttempt, Effects};
 pub use call::catch_up_with;
+pub use commit_id::{CommitId, CommitOutcome};
 pub use contention::Contention;
 pub(crate) use contention::RowLock;
 pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use mnemon_store::TableId;
 use mnemon_store::group::EVENTUAL_GROUP;
 
-use super::cross_group::{Coordinator, RowLock};
+use super::cross_group::{CommitId, Coordinator, RowLock};
 use super::retry::Touched;
 use super::retry_queues::ContestedRow;
 use super::serve::{Action, IDLE_LIMIT, Mark};
@@ -56,12 +56,17 @@ impl RemoteAttempt {
     }
 
     /// Closes the sessions, after committing their writes if `commits` is set. Returns the commit, if there is one.
-    pub(super) fn end(&mut self, commits: bool, locks: Option<Coordinator>) -> Option<Boxed<'static, ()>> {
+    pub(super) fn end(
+        &mut self,
+        commits: bool,
+        locks: Option<Coordinator>,
+        id: Option<Box<CommitId>>,
+    ) -> Option<Boxed<'static, ()>> {
         let sites = self.sites.take().filter(|_| commits && self.has_writes)?;
         let marks = std::mem::take(&mut self.marks);
         // A step that is still running has a reference.
         let sites = Arc::into_inner(sites).ok_or(TableError::Conflict);
-        Some(Box::pin(async move { sites?.into_inner().commit(marks, locks).await }))
+        Some(Box::pin(async move { sites?.into_inner().commit(marks, locks, id).await }))
     }
 }
 

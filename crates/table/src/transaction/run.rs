@@ -9,6 +9,7 @@ use mnemon_store::{Applied, CommitResult, StoreError};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::transaction::cross_group::CommitId;
 use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::{Phase, Transaction};
@@ -151,12 +152,13 @@ impl Catalog {
         let open = |submitted| AttemptEnd::Open(Box::new(submitted));
         if attempt.scopes.has_bad_rollback && has_succeeded && !has_conflicted {
             if let Some(remote) = &mut attempt.remote {
-                drop(remote.end(false, None));
+                drop(remote.end(false, None, None));
             }
             return open(Submitted::Refused(TableError::OverlappingSavepoint));
         }
+        let (commits, id) = (has_succeeded && !has_conflicted, attempt.commit_id.take());
         if let Some(remote) = &mut attempt.remote
-            && let Some(commit) = remote.end(has_succeeded && !has_conflicted, retry.contention.take_locks())
+            && let Some(commit) = remote.end(commits, retry.contention.take_locks(), id.clone())
         {
             return open(Submitted::Elsewhere(commit));
         }
@@ -172,6 +174,9 @@ impl Catalog {
         if attempt.writes_to_locked_table() {
             return open(Submitted::WriteLocked);
         }
+        if id.as_ref().is_some_and(|id| id.add_to(self, &mut commit).is_err()) {
+            return AttemptEnd::Conflicted;
+        }
         if let Some(locks) = retry.contention.take_locks()
             && let Some(committed) = locks.commit_local(&commit)
         {
@@ -180,7 +185,7 @@ impl Catalog {
         if self.local.retry_queues.has_blocked_rows() {
             let closed = retry.rows_blocked_for(&attempt);
             if !closed.is_empty() {
-                return open(Submitted::Closed(closed));
+                return open(Submitted::Closed(closed, id));
             }
         }
         match self.submit_commit(&mut commit) {
@@ -211,11 +216,16 @@ impl Catalog {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                 return Ok(false);
             }
-            Submitted::Closed(rows) => {
+            Submitted::Closed(rows, id) => {
                 retry.queue_for(rows).await;
                 // If the read set changed during the wait, this commit conflicts. The transaction keeps its
                 // place at the head of the queues for its next attempt.
-                self.submit_commit(&mut handle.0.attempt.lock().commit())
+                let attempt = handle.0.attempt.lock();
+                let mut commit = attempt.commit();
+                if id.is_some_and(|id| id.add_to(self, &mut commit).is_err()) {
+                    return Ok(false);
+                }
+                self.submit_commit(&mut commit)
             }
         };
         match result.await {
@@ -245,7 +255,7 @@ enum Submitted {
     /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
     /// The attempt writes rows on which other transactions block writers.
-    Closed(BTreeSet<ContestedRow>),
+    Closed(BTreeSet<ContestedRow>, Option<Box<CommitId>>),
     /// The attempt must not commit, and a retry would not help.
     Refused(TableError),
 }

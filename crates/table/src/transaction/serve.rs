@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Transaction;
-use super::cross_group::with_definitions;
+use super::cross_group::{CommitId, with_definitions};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::prepared::Prepared;
@@ -63,6 +63,8 @@ pub(super) enum Action {
     Export,
     /// Only opens the session.
     Open,
+    /// Like `Commit`, and leaves a receipt.
+    CommitAs(CommitId),
 }
 
 impl LocalTable {
@@ -89,7 +91,7 @@ impl LocalTable {
         match &step.action {
             Action::Read(_) if table.may_have_moved() => served.join_group(&table).await?,
             Action::Validate => self.read_barrier().await?,
-            Action::Commit {} | Action::Export if !self.router.sessions.close(id) => {
+            Action::Commit {} | Action::CommitAs(_) | Action::Export if !self.router.sessions.close(id) => {
                 return Ok(Reply::NoSession);
             }
             _ => {}
@@ -100,6 +102,10 @@ impl LocalTable {
             Action::Read(read) => served.serve_read(&table, read).await,
             Action::Write(write) => served.serve_write(&table, write, epoch).await,
             Action::Commit {} => return catalog.commit_attempt(&served).await.map(Reply::Flag),
+            Action::CommitAs(id) => {
+                served.set_commit_id(id.clone());
+                return catalog.commit_attempt(&served).await.map(Reply::Flag);
+            }
             Action::Validate => served.reading(&table, |view, _| view.validate()).map(|()| Reply::Flag(true)),
             Action::Export => {
                 return served.reading(&table, |view, _| {

@@ -13,7 +13,7 @@ use mnemon_control::FormatLevel;
 use mnemon_store::{Commit, TableId};
 
 use super::buffer::{Buffer, Step};
-use super::cross_group::{Coordinator, RowLock};
+use super::cross_group::{CommitId, Coordinator, RowLock};
 use super::run::TRANSFORMATION_PAUSE;
 use super::serve::{Action, IDLE_LIMIT, Mark, StepSession, TransactionStep};
 use crate::catalog::Catalog;
@@ -294,6 +294,7 @@ impl Sites {
         mut self,
         marks: Vec<Mark>,
         locks: Option<Coordinator>,
+        id: Option<Box<CommitId>>,
     ) -> Result<(), TableError> {
         if self.is_in_flight {
             return Err(TableError::Conflict);
@@ -302,37 +303,57 @@ impl Sites {
         if let Some(mut buffer) = self.buffer.take() {
             match buffer.commit(&self.catalog, &self.settings.marks).await {
                 Err(TableError::Transforming(_)) => Box::pin(self.repeat_in_sessions(*buffer)).await?,
-                commit => return self.coordinate(commit?, locks).await,
+                commit => return self.coordinate(commit?, locks, id).await,
             }
         }
         self.sites.retain(|site| site.session.is_some());
-        let (is_direct, mut asked) = (self.sites.len() == 1 && locks.is_none(), Vec::new());
-        for Site { session, sent_marks, .. } in std::mem::take(&mut self.sites) {
-            let action = if is_direct { Action::Commit {} } else { Action::Export };
-            asked.extend(session.map(|session| {
-                let step = step(StepSession::Open(session.id), &self.settings.marks[sent_marks..], action);
-                session.finish(step)
-            }));
+        let mut sites = std::mem::take(&mut self.sites);
+        if sites.len() == 1 && locks.is_none() {
+            return self.commit_in_session(sites.remove(0), id).await;
         }
-        let (replies, mut commit) = (join_all(asked).await, Commit::default());
+        let exports =
+            Vec::from_iter(sites.into_iter().map(|site| site.finish(&self.settings, Action::Export)));
+        let (replies, mut commit) = (join_all(exports).await, Commit::default());
         for reply in &replies {
             let part = match reply {
                 Ok(Reply::Commit(part)) => Commit::decode(part)?,
-                Ok(Reply::Flag(true)) if is_direct => return Ok(()),
-                // The next attempt finds out whether the table was dropped or has moved.
-                Ok(Reply::Flag(false) | Reply::NoSession | Reply::OtherSchema { .. })
-                | Err(TableError::NoTable(_)) => return Err(TableError::Conflict),
-                Err(TableError::OutcomeUnknown(_)) if !is_direct => return Err(TableError::Conflict),
                 Ok(other) => return Err(other.unexpected()),
+                Err(TableError::OutcomeUnknown(_)) => return Err(TableError::Conflict),
                 Err(error) => return Err(error.clone()),
             };
             commit.checks.extend(part.checks);
             commit.ops.extend(part.ops);
         }
-        self.coordinate(commit, locks).await
+        self.coordinate(commit, locks, id).await
     }
 
-    async fn coordinate(self, mut commit: Commit<'_>, locks: Option<Coordinator>) -> Result<(), TableError> {
+    /// Lets the only session commit. If its reply is lost, the group's receipts show the outcome. With `id`, the
+    /// client looks for those itself.
+    async fn commit_in_session(&self, site: Site, id: Option<Box<CommitId>>) -> Result<(), TableError> {
+        let group =
+            site.group.filter(|_| id.is_none() && self.catalog.router.has_level(FormatLevel::COMMIT_IDS));
+        let message = group.and_then(|group| self.catalog.track_message(group));
+        let own_id = message
+            .as_ref()
+            .map(|of| CommitId { request: of.request(0), groups: group.into_iter().collect() });
+        let action = id.map(|id| *id).or(own_id).map_or(Action::Commit {}, Action::CommitAs);
+        match (site.finish(&self.settings, action).await, message) {
+            (Ok(Reply::Flag(true)), _) => Ok(()),
+            (Ok(other), _) => Err(other.unexpected()),
+            (Err(unknown @ TableError::OutcomeUnknown(_)), Some(message)) => {
+                let was_applied = self.catalog.was_applied(&message, 0).await.ok_or(unknown)?;
+                was_applied.then_some(()).ok_or(TableError::Conflict)
+            }
+            (Err(error), _) => Err(error),
+        }
+    }
+
+    async fn coordinate(
+        self,
+        mut commit: Commit<'_>,
+        locks: Option<Coordinator>,
+        id: Option<Box<CommitId>>,
+    ) -> Result<(), TableError> {
         let mut tables = Vec::new();
         for name in
             self.handles.keys().filter(|name| self.catalog.directory().partitioned_table(name).is_some())
@@ -340,7 +361,8 @@ impl Sites {
             tables.push(self.catalog.get(name)?);
         }
         let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog));
-        let coordinator = coordinator.claim_unique_values(tables, &mut commit, &mut Vec::new()).await?;
+        let mut coordinator = coordinator.claim_unique_values(tables, &mut commit, &mut Vec::new()).await?;
+        coordinator.commit_id = id;
         coordinator.commit(commit).await
     }
 }
@@ -350,6 +372,18 @@ fn step(session: StepSession, marks: &[Mark], action: Action) -> Request {
 }
 
 impl Site {
+    /// Runs the action that ends the session.
+    async fn finish(self, settings: &Settings, action: Action) -> Result<Reply, TableError> {
+        let session = self.session.ok_or(TableError::Conflict)?;
+        let request = step(StepSession::Open(session.id), &settings.marks[self.sent_marks..], action);
+        match session.finish(request).await {
+            // The next attempt finds out whether the table was dropped or has moved.
+            Ok(Reply::Flag(false) | Reply::NoSession | Reply::OtherSchema { .. })
+            | Err(TableError::NoTable(_)) => Err(TableError::Conflict),
+            reply => reply,
+        }
+    }
+
     /// Runs one action, and opens the session if it is the first.
     async fn step(
         &mut self,

@@ -112,7 +112,7 @@ impl Admin {
         if self.router.has_level(FormatLevel::RESUMED_JOBS) {
             return self.reshape_replicated(source, schema, None).await.map(drop);
         }
-        self.transform_replicated(source, schema, Box::new(|row| Ok(row.clone()))).await.map(drop)
+        self.transform_replicated(source, schema, Box::new(|rows| Ok(rows.to_vec()))).await.map(drop)
     }
 
     pub(super) async fn remove_index(&self, name: &str, index: &str) -> Result<(), TableError> {

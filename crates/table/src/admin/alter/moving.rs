@@ -19,8 +19,8 @@ use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table::Table;
 
-/// Transforms a row during a move.
-pub(crate) type RowMapping = Box<dyn Fn(&Row) -> Result<Row, TableError> + Send>;
+/// Transforms some rows during a move, and returns them in the same order.
+pub(crate) type RowMapping = Box<dyn Fn(&[Row]) -> Result<Vec<Row>, TableError> + Send>;
 
 impl Admin {
     /// Transforms a table's rows into a new table with `schema`, which replaces it. Returns the number of
@@ -109,7 +109,7 @@ async fn copy_rows(
 fn map_all(rows: Vec<Row>, mapping: Option<&RowMapping>) -> Result<(Vec<Row>, u64), TableError> {
     let count = rows.iter().map(records).sum();
     let rows = match mapping {
-        Some(mapping) => rows.iter().map(mapping).collect::<Result<_, _>>()?,
+        Some(mapping) => mapping(&rows)?,
         None => rows,
     };
     Ok((rows, count))

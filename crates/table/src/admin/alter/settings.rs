@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::{SchemaChange, SchemaJob, StoreError};
 
 use crate::admin::Admin;
@@ -87,6 +88,38 @@ impl Admin {
             let change = |schema: &Schema| match schema.annotation().unwrap_or_default() {
                 current if current == old || current == new => schema.alter().annotation(new).build(),
                 _ => Err(TableError::Conflict),
+            };
+            self.change_settings(name, &Arc::default(), &change).await
+        })
+    }
+
+    /// Replaces a table's [lock epoch](Schema::lock_epoch) if it equals `old`.
+    ///
+    /// # Errors
+    /// `Conflict` if it differs; `NoTable`; `NeedsUpgrade`.
+    pub fn change_lock_epoch<'f>(
+        &'f self,
+        name: &'f str,
+        old: Option<u64>,
+        new: Option<u64>,
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.router.require_level(FormatLevel::EXPLICIT_LOCKS).await?;
+            let here = self.replace_lock_epoch(name, old, new);
+            self.alter_anywhere(name, Alteration::LockEpoch { old, new }, here).await
+        })
+    }
+
+    pub(super) fn replace_lock_epoch<'f>(
+        &'f self,
+        name: &'f str,
+        old: Option<u64>,
+        new: Option<u64>,
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let change = |schema: &Schema| {
+                (schema.lock_epoch() == old).then_some(()).ok_or(TableError::Conflict)?;
+                schema.alter().lock_epoch(new).build()
             };
             self.change_settings(name, &Arc::default(), &change).await
         })

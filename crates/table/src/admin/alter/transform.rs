@@ -11,13 +11,10 @@
 use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
-use mnemon_store::collection::Bag;
-use mnemon_store::{
-    Cause, Check, Collection, Commit, Expiry, Kind, Op, Row, SchemaJob, TableOp, Value, When,
-};
+use mnemon_store::{Cause, Check, Commit, Expiry, Kind, Op, Row, SchemaJob, TableOp, When};
 use mnemon_term::{Record, RecordRef};
 
-use super::moving::RowMapping;
+use super::record_change::{RecordChange, bodies, new_bodies, one_by_one, row_mapping};
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -55,8 +52,6 @@ struct Rewriting<'r> {
     /// The rows overwritten so far.
     undo: Vec<Row>,
 }
-
-type RecordChange = Box<dyn Fn(RecordRef<'_>) -> Result<Record, TableError> + Send>;
 
 impl Admin {
     /// Rewrites every record with `change` and activates `schema`. Returns the original number of records; in
@@ -99,10 +94,19 @@ impl Admin {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        self.transform_boxed(source, schema, Box::new(change)).await
+        self.transform_in_batches(source, schema, one_by_one(change)).await
     }
 
-    fn transform_boxed(&self, source: Schema, schema: Schema, change: RecordChange) -> Boxed<'_, u64> {
+    /// Same as [`Admin::transform_from`], for a `change` that takes many records at once.
+    ///
+    /// # Errors
+    /// Same as `transform_from`.
+    pub fn transform_in_batches(
+        &self,
+        source: Schema,
+        schema: Schema,
+        change: RecordChange,
+    ) -> Boxed<'_, u64> {
         Box::pin(async move {
             let schema = schema.with_keys_of(&source);
             if self.directory().is_replicated_user_table(source.name()) {
@@ -136,16 +140,13 @@ impl Admin {
         })
     }
 
-    async fn transform<F>(
+    async fn transform(
         &self,
         table: &Arc<Table>,
         schema: Schema,
-        change: F,
+        change: RecordChange,
         job: &Arc<SchemaJob>,
-    ) -> Result<u64, TableError>
-    where
-        F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
-    {
+    ) -> Result<u64, TableError> {
         let old = Schema::clone(&table.schema());
         // Wait for running commits. From here on only this transformation can write.
         let sealed = table.next_schema_version();
@@ -161,20 +162,17 @@ impl Admin {
         Ok(enforced.map(|()| count)?)
     }
 
-    async fn transform_locked<F>(
+    async fn transform_locked(
         &self,
         table: Arc<Table>,
         schema: &Schema,
         mut rewriting: Rewriting<'_>,
-        change: F,
-    ) -> Result<u64, TableError>
-    where
-        F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
-    {
+        change: RecordChange,
+    ) -> Result<u64, TableError> {
         let old = Schema::clone(&table.schema());
         let (shape, job) = (schema.clone(), rewriting.job.clone());
         let source = table.clone();
-        let reshaped = mnemon_platform::spawn_blocking(move || reshape(&source, &shape, change, &job)).await;
+        let reshaped = mnemon_platform::spawn_blocking(move || reshape(&source, &shape, &change, &job)).await;
         let reshaped = reshaped.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))?;
         // A crash or a full disk must not leave a partial transformation, so nothing is logged until it is
         // complete.
@@ -283,74 +281,20 @@ fn check_fixed_settings(source: &Schema, schema: &Schema) -> Result<(), TableErr
 fn reshape(
     table: &Table,
     schema: &Schema,
-    change: impl Fn(RecordRef<'_>) -> Result<Record, TableError>,
+    change: &RecordChange,
     job: &SchemaJob,
 ) -> Result<Vec<Reshaped>, TableError> {
     let rows = all_rows(table)?;
     job.enter("computing", rows.len() as u64);
-    let name = table.name();
-    let one = |row: &Row| {
+    let mut reshaped = Vec::with_capacity(rows.len());
+    for batch in rows.chunks(BATCH_KEYS) {
         job.check()?;
-        let bodies = bodies(row).into_iter().map(|body| reshape_one(&name, schema, row.key(), body, &change));
-        let bodies = bodies.collect::<Result<_, TableError>>()?;
-        job.advance(1);
-        Ok(Reshaped { key: row.key().to_vec(), bodies, expires_at: row.expires_at() })
-    };
-    rows.iter().map(one).collect()
-}
-
-/// The encoded records of a row.
-fn bodies(row: &Row) -> Vec<&[u8]> {
-    match row.value() {
-        Value::Collection(Collection::Bag(bag)) => bag.iter().collect(),
-        _ => vec![row.body()],
+        for (row, bodies) in batch.iter().zip(new_bodies(schema, batch, change)?) {
+            reshaped.push(Reshaped { key: row.key().to_vec(), bodies, expires_at: row.expires_at() });
+        }
+        job.advance(batch.len() as u64);
     }
-}
-
-pub(crate) fn row_mapping(
-    schema: Schema,
-    change: impl Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
-) -> RowMapping {
-    Box::new(move |row| mapping(schema.name(), &schema, row, &change))
-}
-
-/// Applies `change` to the records of a row and checks the results against the new schema.
-fn mapping(
-    table: &str,
-    schema: &Schema,
-    row: &Row,
-    change: impl Fn(RecordRef<'_>) -> Result<Record, TableError>,
-) -> Result<Row, TableError> {
-    let bodies = bodies(row).into_iter().map(|body| reshape_one(table, schema, row.key(), body, &change));
-    let bodies = bodies.collect::<Result<Vec<_>, TableError>>()?;
-    if !matches!(row.value(), Value::Collection(_)) {
-        let body = bodies.first().map(Vec::as_slice).unwrap_or_default();
-        return Ok(Row::bytes(row.version(), row.expires_at(), row.key(), body));
-    }
-    let mut bag = Bag::default();
-    for body in &bodies {
-        bag.insert(body);
-    }
-    let bag = Arc::new(Collection::Bag(bag));
-    Ok(Row::collection(row.version(), row.expires_at(), row.key(), bag))
-}
-
-fn reshape_one(
-    table: &str,
-    schema: &Schema,
-    key: &[u8],
-    body: &[u8],
-    change: impl Fn(RecordRef<'_>) -> Result<Record, TableError>,
-) -> Result<Vec<u8>, TableError> {
-    let record = change(RecordRef::trusted(body))?;
-    schema.check(record.as_ref())?;
-    let mut new_key = Vec::new();
-    schema.key_of(record.as_ref(), &mut new_key);
-    if new_key != key {
-        let cause = "a transformation must not change the key of a record".to_owned();
-        return Err(TableError::BadRecord { table: table.to_owned(), cause });
-    }
-    Ok(record.into_bytes())
+    Ok(reshaped)
 }
 
 /// Builds the operations that replace a key's records. They set the expiry explicitly. With `Expiry::Keep`, a

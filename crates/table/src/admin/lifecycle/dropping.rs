@@ -13,8 +13,17 @@ use crate::router::row_transfer::random_number;
 
 impl Admin {
     /// Drops a table that has a placeholder.
-    pub(super) async fn drop_placed(&self, name: &str, placeholder: TableId) -> Result<(), TableError> {
+    pub(super) async fn drop_placed(
+        &self,
+        name: &str,
+        placeholder: TableId,
+        annotation: Option<&str>,
+    ) -> Result<(), TableError> {
         let table = self.directory.get(name)?;
+        if annotation.is_some() {
+            self.refresh_schema(name).await;
+            super::check_annotation(&table, annotation)?;
+        }
         if table.schema().is_eventual() {
             match self.groups().main(name)?.change_schema(&SchemaChange::Drop { table: placeholder }).await {
                 Err(StoreError::NoTable(_)) => return Err(TableError::NoTable(name.to_owned())),
@@ -27,7 +36,11 @@ impl Admin {
             let probes = Vec::from_iter(remaining.map(|to| table.ask_at(to, Request::Size)));
             try_join_all(probes).await.map_err(TableError::before_switch)?;
             self.request_cancellation(name).await.map_err(TableError::before_switch)?;
-            self.fence(name, random_number(), FencePurpose::Discard).await?.drop_table().await?;
+            let fence = self.fence(name, random_number(), FencePurpose::Discard).await?;
+            if annotation.is_some() && self.directory().placeholder_named(name) != Some(placeholder) {
+                return Err(TableError::Conflict);
+            }
+            fence.drop_table().await?;
         }
         // The leader's cleanup repeats this if it fails.
         drop(self.drop_leftovers().await);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::rewriting::with_layout_of;
 use super::{Copying, Migration};
 use crate::admin::Admin;
-use crate::admin::alter::transform::row_mapping;
+use crate::admin::alter::record_change::{one_by_one, row_mapping};
 use crate::admin::jobs::JobGoal;
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -86,7 +86,8 @@ impl Admin {
             after.set_reshaped_by(id);
         }
         let reshape = columns.as_deref().map(Reshape::decode).transpose()?;
-        let mapping = reshape.map(|reshape| row_mapping(schema, move |record| reshape.apply(record)));
+        let mapping =
+            reshape.map(|reshape| row_mapping(schema, one_by_one(move |record| reshape.apply(record))));
         let (target, _moving) = self.target_in_place(&table, &after, attempt).await?;
         let migration = Migration { admin: self, source: &table, before: &before, progress, attempt };
         // The previous job may have switched the table since its schema was read.

@@ -164,6 +164,10 @@ pub(crate) enum Alteration {
         new: String,
     },
     Collations(Vec<(String, Collation)>),
+    LockEpoch {
+        old: Option<u64>,
+        new: Option<u64>,
+    },
 }
 
 impl Request {

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::call::{Request, usable_replica};
+use super::commit_id::CommitId;
 use super::contention::RowLock;
 use super::tracking::{Slots, TrackedMessage};
 use crate::boxed::Boxed;
@@ -81,12 +82,15 @@ pub(crate) struct Coordinator {
     own_primary: Option<u32>,
     /// The table in whose group other nodes look for the receipts of the commit.
     receipts_in: Option<TableId>,
+    /// The ID with which the client itself settles an unconfirmed decision.
+    pub(crate) commit_id: Option<Box<CommitId>>,
 }
 
 impl Coordinator {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
         let id = catalog.router.coordinators.next_id();
-        Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None, receipts_in: None }
+        let (groups, renewal, own_primary, receipts_in, commit_id) = Default::default();
+        Self { catalog, id, groups, renewal, own_primary, receipts_in, commit_id }
     }
 
     /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
@@ -258,10 +262,16 @@ impl Coordinator {
         prepared: Groups,
     ) -> Result<Applied, TableError> {
         let replica = usable_replica(&self.catalog, primary);
-        let message = if replica.is_none() { self.catalog.track_message(primary) } else { None };
-        let commit = match &message {
-            Some(message) => message.add_check(&commit)?,
-            None => commit,
+        let needs_id = replica.is_none() && self.commit_id.is_none();
+        let message = if needs_id { self.catalog.track_message(primary) } else { None };
+        let commit = match (&message, &self.commit_id) {
+            (Some(message), _) => message.add_check(&commit)?,
+            (None, Some(id)) => {
+                let mut commit = Commit::decode(&commit)?;
+                id.add_to(&self.catalog, &mut commit)?;
+                commit.encode()?.into()
+            }
+            (None, None) => commit,
         };
         debug_assert!(!prepared.contains(&primary), "the primary decides instead of preparing");
         let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });

@@ -1,0 +1,204 @@
+%% The explicit locks of the calling process's transaction. They last through its attempts.
+%%
+%% From the first lock on, a keeper process renews the owner's lease, and releases the locks if the transaction's
+%% process dies. The ETS table of this module lists the locks that each keeper has to release.
+-module(mnemon_locks).
+
+-export([start/1, finish/0, request/2, acquire/1, acquire_for/2, begin_attempt/0, lose/0]).
+-export([lock_all_reads/0, locks_all_reads/0, has_locks/0, context/0, list/1]).
+-export_type([lock/0]).
+
+-type lock() :: {{table | global, term()}, [term()], read | write}.
+
+-define(RENEW_MS, 1000).
+-define(PAUSE_MS, 20).
+%% A transaction that needs more record locks on a table locks the whole table.
+-define(MAX_RECORD_LOCKS, 64).
+
+-record(locks, {
+    %% A transaction keeps its age when it releases its locks, so that it finally is the oldest.
+    age :: integer() | undefined,
+    owner :: {integer(), binary()} | undefined,
+    keeper :: pid() | undefined,
+    held = #{} :: #{term() => [lock()]},
+    %% The lock for which the transaction has yielded to an older one.
+    wanted = [] :: [lock()],
+    mode = optimistic :: optimistic | locking | dirty
+}).
+
+%% A dirty transaction implements a dirty operation, and ignores all locks.
+-spec start(optimistic | dirty) -> ok.
+start(Mode) -> store(#locks{mode = Mode}).
+
+-spec finish() -> ok.
+finish() -> release(erase(?MODULE)).
+
+%% Implements lock/2.
+-spec request(term(), term()) -> [node() | tuple()].
+request({record, Tab, Key}, Kind) when is_atom(Tab) ->
+    Holders = request_on_table(Tab, [Key], Kind),
+    case Kind of read -> mnemon_records:read(transaction, Tab, Key); _ -> Holders end;
+request({table, Tab}, Kind) when is_atom(Tab) ->
+    request_on_table(Tab, [], Kind);
+request({global, Name, Nodes}, Kind) when is_list(Nodes) ->
+    Kind =:= read orelse Kind =:= write orelse mnemon:abort({bad_type, Kind}),
+    %% The name may contain terms that the nodes cannot store.
+    acquire({{global, erlang:md5(term_to_binary(Name, [deterministic, {minor_version, 2}]))}, [], Kind}),
+    [Node || Node <- Nodes, Node =:= node() orelse lists:member(Node, nodes(connected))];
+request({global, _Name, Nodes}, _Kind) -> mnemon:abort({bad_type, Nodes});
+request({record, Tab, _Key}, _Kind) -> mnemon:abort({bad_type, Tab});
+request({table, Tab}, _Kind) -> mnemon:abort({bad_type, Tab});
+request(Item, _Kind) -> mnemon:abort({bad_type, Item}).
+
+request_on_table(_Tab, _Keys, none) ->
+    [];
+request_on_table(Tab, Keys, Kind) when Kind =:= sticky_write; Kind =:= load ->
+    request_on_table(Tab, Keys, write);
+request_on_table(Tab, _Keys, Kind) when Kind =/= read, Kind =/= write ->
+    mnemon:abort({bad_type, Tab, Kind});
+request_on_table(schema, _Keys, Kind) ->
+    acquire({{global, schema}, [], Kind}),
+    [node()];
+request_on_table(Tab, Keys, Kind) ->
+    IsAllowed = fun(#{access_mode := Access}) -> Kind =:= read orelse Access =:= read_write end,
+    #{wire := Wire} = Def = mnemon_table:require(Tab, IsAllowed, {no_exists, Tab}),
+    acquire({{table, Wire}, Keys, Kind}),
+    [Node || {Node, _} <- mnemon_info:copies(Def)].
+
+%% Waits for a lock. If that could deadlock, releases all locks and ends the attempt.
+-spec acquire(lock()) -> ok.
+acquire({Resource, _, Kind} = Lock) ->
+    Held = maps:get(Resource, (get(?MODULE))#locks.held, []),
+    case lists:any(fun(Own) -> covers(Own, Lock) end, Held) of
+        true -> ok;
+        false when length(Held) >= ?MAX_RECORD_LOCKS -> enqueue({Resource, [], Kind});
+        false -> enqueue(Lock)
+    end.
+
+covers({_, Keys, Kind}, {_, Wanted, WantedKind}) ->
+    (Keys =:= [] orelse Keys =:= Wanted) andalso (Kind =:= write orelse WantedKind =:= read).
+
+%% Locks what a read request covers, if the transaction locks all its reads. A record may be written later.
+-spec acquire_for(atom(), term()) -> ok.
+acquire_for(Wire, Request) ->
+    case locks_all_reads() andalso Request of
+        false -> ok;
+        {read, Key} -> acquire({{table, Wire}, [Key], write});
+        {read_many, Keys} -> lists:foreach(fun(Key) -> acquire_for(Wire, {read, Key}) end, Keys);
+        _ -> acquire({{table, Wire}, [], read})
+    end.
+
+enqueue({Resource, _, _} = Lock) ->
+    %% The open attempt may have other locks, and would not see the writes of the previous holder.
+    mnemon_attempt:abandon(),
+    #locks{owner = Owner, held = Held} = Locks = with_keeper(get(?MODULE)),
+    store(Locks),
+    ets:insert(?MODULE, {Owner, self(), Lock, waiting}),
+    case await({lock, Owner, Lock, has_locks()}) of
+        ok ->
+            ets:insert(?MODULE, {Owner, self(), Lock, held}),
+            ets:delete_object(?MODULE, {Owner, self(), Lock, waiting}),
+            store(Locks#locks{held = Held#{Resource => [Lock | maps:get(Resource, Held, [])]}});
+        {error, {deadlock, _}} ->
+            store(Locks#locks{wanted = [Lock]}),
+            lose(),
+            mnemon:abort({cyclic, Lock});
+        {error, Reason} ->
+            mnemon_rpc:fail(element(2, Resource), Reason)
+    end.
+
+await(Request) ->
+    case mnemon_rpc:call(read, Request) of
+        {error, {locked, _}} ->
+            mnemon_app:check_running(),
+            await(Request);
+        {error, {Reason, _}} when Reason =:= conflict; Reason =:= transforming; Reason =:= outcome_unknown ->
+            timer:sleep(?PAUSE_MS),
+            await(Request);
+        Reply ->
+            Reply
+    end.
+
+%% Releases all locks, so that the transaction has to run again.
+-spec lose() -> ok.
+lose() ->
+    Locks = get(?MODULE),
+    release(Locks),
+    store(Locks#locks{owner = undefined, keeper = undefined, held = #{}}),
+    mnemon_attempt:record_conflict().
+
+%% Waits for the transaction to which this one has yielded.
+-spec begin_attempt() -> ok.
+begin_attempt() ->
+    #locks{wanted = Wanted} = Locks = get(?MODULE),
+    store(Locks#locks{wanted = []}),
+    lists:foreach(fun acquire/1, Wanted).
+
+%% From now on, the transaction locks everything that it reads.
+-spec lock_all_reads() -> ok.
+lock_all_reads() ->
+    case get(?MODULE) of
+        #locks{mode = optimistic} = Locks -> store(Locks#locks{mode = locking});
+        #locks{} -> ok
+    end.
+
+-spec locks_all_reads() -> boolean().
+locks_all_reads() -> (get(?MODULE))#locks.mode =:= locking.
+
+-spec has_locks() -> boolean().
+has_locks() ->
+    case get(?MODULE) of
+        #locks{held = Held} -> map_size(Held) > 0;
+        undefined -> false
+    end.
+
+%% The last argument of the transaction's requests.
+-spec context() -> map().
+context() ->
+    case get(?MODULE) of
+        #locks{mode = dirty} -> #{dirty => true};
+        #locks{owner = Owner, held = Held} when map_size(Held) > 0 ->
+            #{owner => Owner, locks => lists:append(maps:values(Held))};
+        #locks{} -> #{}
+    end.
+
+%% The locks of this Erlang node, in the form of system_info.
+-spec list(held | waiting) -> [{term(), read | write, {tid, integer(), pid()}}].
+list(State) ->
+    [{list_to_tuple([Name | Keys]), Kind, {tid, Age, Pid}}
+     || {{Age, _}, Pid, {{_, Name}, Keys, Kind}, _} <- ets:match_object(?MODULE, {'_', '_', '_', State})].
+
+with_keeper(#locks{age = undefined} = Locks) ->
+    with_keeper(Locks#locks{age = erlang:system_time(microsecond)});
+with_keeper(#locks{age = Age, owner = undefined} = Locks) ->
+    {Owner, Pid} = {{Age, mnemon_rpc:new_id()}, self()},
+    Locks#locks{owner = Owner, keeper = spawn(fun() -> keep(Owner, monitor(process, Pid)) end)};
+with_keeper(Locks) ->
+    Locks.
+
+keep(Owner, Monitor) ->
+    receive
+        {'DOWN', Monitor, _, _, _} -> unlock(Owner)
+    after ?RENEW_MS ->
+        %% A renewal may wait for a node that has no quorum, which must not delay the next one.
+        _ = mnemon_app:is_running() andalso spawn(fun() -> mnemon_rpc:call(read, {renew_locks, Owner}) end),
+        keep(Owner, Monitor)
+    end.
+
+release(#locks{owner = undefined}) ->
+    ok;
+release(#locks{owner = Owner, keeper = Keeper}) ->
+    unlock(Owner),
+    exit(Keeper, kill),
+    ok.
+
+%% If this fails, the lease expires.
+unlock(Owner) ->
+    Listed = try ets:lookup(?MODULE, Owner) catch error:badarg -> [] end,
+    _ = mnemon_rpc:call(read, {unlock, Owner, [Lock || {_, _, Lock, _} <- Listed]}),
+    _ = catch ets:delete(?MODULE, Owner),
+    ok.
+
+store(Locks) ->
+    put(?MODULE, Locks),
+    ok.

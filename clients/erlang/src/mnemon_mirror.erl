@@ -1,0 +1,90 @@
+%% Finds, starts and reads the ETS mirrors of the tables of which this node has a copy.
+%%
+%% The ETS table of this module has a row {Tab, Pid, Mirror, Index, Version} for each of them. Mirror is []
+%% while it may be outdated. Any failure to read a mirror sends the read to the cluster.
+-module(mnemon_mirror).
+
+-export([lookup/2, read/2, index_read/3, refresh/2, follow/1, await/2, reload/1, start_all/0]).
+
+-define(RETRY_MS, 1000).
+
+-spec lookup(term(), term()) -> [tuple()] | none.
+lookup(Tab, Key) ->
+    try
+        case mnemon_locks:has_locks() of
+            false -> ets:lookup(ets:lookup_element(?MODULE, Tab, 3), Key);
+            true -> none
+        end
+    catch
+        error:badarg -> none
+    end.
+
+%% Runs a function on a current mirror. The holder of a lock must see the writes of the previous holder, which
+%% may not have arrived.
+-spec read(term(), fun((ets:table()) -> Result)) -> {ok, Result} | none.
+read(Tab, Read) ->
+    case not mnemon_locks:has_locks() andalso rows(Tab) of
+        [{_, _, Mirror, _, _}] when Mirror =/= [] -> try {ok, Read(Mirror)} catch error:badarg -> none end;
+        _ -> none
+    end.
+
+%% A superset of the records that have a value at an indexed position.
+-spec index_read(atom(), pos_integer(), term()) -> {ok, [tuple()]} | none.
+index_read(Tab, Pos, Value) ->
+    read(Tab, fun(Mirror) ->
+        Keys = mnemon_mirror_rows:keys_with(ets:lookup_element(?MODULE, Tab, 4), Pos, Value),
+        [Record || Key <- Keys, Record <- ets:lookup(Mirror, Key)]
+    end).
+
+%% Returns once the mirror shows this node's writes of these keys, or is known to be outdated.
+-spec refresh(atom(), [term()]) -> ok.
+refresh(Tab, Keys) ->
+    _ = [catch gen_server:call(Pid, {refresh, Keys}, infinity) || {_, Pid, _, _, _} <- rows(Tab)],
+    ok.
+
+%% Starts, reloads or stops the mirror of a table, given its current definition.
+-spec follow(mnemon_table:definition()) -> ok.
+follow(#{name := Tab, holders := Holders} = Def) ->
+    IsWanted = mnemon_app:setting(local_reads, false) =:= true andalso
+        lists:member(maps:get(node(), Holders, none), [ram_copies, disc_copies]),
+    Version = maps:with([cookie, schema_version, wire, attributes, record_name, index], Def),
+    _ = case [Row || {_, Pid, _, _, _} = Row <- rows(Tab), is_process_alive(Pid)] of
+        [] when IsWanted ->
+            Start = {mnemon_mirror_server, start_link, [Def, Version]},
+            supervisor:start_child(mnemon_mirrors, #{id => Tab, start => Start, restart => temporary});
+        [{_, Pid, _, _, Known}] when Known =/= Version; not IsWanted ->
+            ets:update_element(?MODULE, Tab, [{3, []}, {5, Version}]),
+            gen_server:cast(Pid, case IsWanted of true -> {redefine, Def}; false -> stop end);
+        _ ->
+            ok
+    end,
+    ok.
+
+%% Whether the table has no mirror, or a current one within the time.
+-spec await(atom(), timeout()) -> boolean().
+await(Tab, Timeout) ->
+    lists:all(fun({_, Pid, _, _, _}) -> (catch gen_server:call(Pid, await, Timeout)) =:= current end, rows(Tab)).
+
+%% Brings the cached definition and the mirror up to date after a change of the whole table.
+-spec reload(atom()) -> ok.
+reload(Tab) ->
+    mnemon_table:forget(Tab),
+    _ = mnemon_app:setting(local_reads, false) =:= true andalso (catch mnemon_table:fetch(Tab)),
+    _ = [gen_server:cast(Pid, reload) || {_, Pid, _, _, _} <- rows(Tab)],
+    _ = await(Tab, infinity),
+    ok.
+
+%% Starts the mirrors of the existing tables, as soon as a node replies.
+-spec start_all() -> {ok, pid()} | ignore.
+start_all() ->
+    case mnemon_app:setting(local_reads, false) of
+        true -> {ok, spawn_link(fun fetch_all/0)};
+        _ -> ignore
+    end.
+
+fetch_all() ->
+    try [catch mnemon_table:fetch(Tab) || Tab <- mnemon_table:names()]
+    catch exit:{aborted, _} -> timer:sleep(?RETRY_MS), fetch_all()
+    end.
+
+rows(Tab) -> try ets:lookup(?MODULE, Tab) catch error:badarg -> [] end.

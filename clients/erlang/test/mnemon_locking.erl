@@ -1,0 +1,70 @@
+%% Explicit locks between transactions on three application nodes. Most scenarios are compared with Mnesia.
+-module(mnemon_locking).
+
+-export([tests/2]).
+
+-spec tests([node()], [node()]) -> [{atom(), fun(() -> term())}].
+tests(Apps, _Members) ->
+    [{atomic, ok} = Db:create_table(Tab, [{ram_copies, Apps}]) || Db <- [mnesia, mnemon], Tab <- [seat, door]],
+    Compared = [{limit_under_a_lock, fun limit/2}, {exclusion, fun exclusion/2}, {deadlock, fun deadlock/2}],
+    [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Apps), Run(mnemon, Apps)) end} || {Name, Run} <- Compared].
+
+limit(Db, Apps) ->
+    Take = fun(Seat) ->
+        ok = Db:write_lock_table(seat),
+        Db:table_info(seat, size) < 3 andalso Db:write({seat, Seat, taken})
+    end,
+    Requests = [erpc:send_request(App, Db, sync_transaction, [Take, [{App, N}]]) || App <- Apps, N <- [1, 2, 3]],
+    lists:sort([erpc:receive_response(Request) || Request <- Requests]).
+
+%% Each lock makes one transaction wait, lets another pass, and ends with its holder's process.
+exclusion(Db, [A, B, C] = Apps) ->
+    Write = fun(Key) -> fun() -> Db:write({door, Key, new}) end end,
+    Global = fun(Name) -> fun() -> Db:lock({global, Name, Apps}, write) =/= [] end end,
+    Cases = [{{table, door}, write, fun() -> Db:read(door, absent) end, fun() -> Db:read(seat, absent) end},
+             {{table, door}, read, Write(1), fun() -> Db:read(door, absent) end},
+             {{record, door, 1}, write, Write(1), Write(2)},
+             {{global, printer, Apps}, write, Global(printer), Global(scanner)}],
+    [begin
+         Holder = hold(Db, A, fun() -> Db:lock(Item, Kind) end),
+         Waiter = erpc:send_request(B, Db, transaction, [Excluded]),
+         await_waiter(Db, B, Apps),
+         Passed = [erpc:call(C, Db, transaction, [Allowed]), erpc:call(C, Db, dirty_write, [{door, 1, dirty}])],
+         no_response = erpc:wait_response(Waiter, 0),
+         exit(Holder, kill),
+         {Passed, erpc:receive_response(Waiter)}
+     end || {Item, Kind, Excluded, Allowed} <- Cases].
+
+%% Only the younger transaction runs twice.
+deadlock(Db, [A, _, _] = Apps) ->
+    Runs = counters:new(2, []),
+    Start = fun(Number, First, Second) ->
+        Pid = hold(Db, A, fun() -> counters:add(Runs, Number, 1), Db:write_lock_table(First) end),
+        {Pid, monitor(process, Pid), fun() -> Db:write_lock_table(Second) end}
+    end,
+    [{Older, _, OlderStep}, {Younger, _, YoungerStep}] = Both = [Start(1, seat, door), Start(2, door, seat)],
+    Older ! {continue, OlderStep},
+    await_waiter(Db, A, Apps),
+    Younger ! {continue, YoungerStep},
+    Outcomes = [receive {'DOWN', Monitor, _, _, Outcome} -> Outcome end || {_, Monitor, _} <- Both],
+    {Outcomes, counters:get(Runs, 1), counters:get(Runs, 2) > 1}.
+
+%% Starts a transaction that runs Step, and waits for its next step during its first attempt.
+hold(Db, Node, Step) ->
+    Test = self(),
+    Run = fun() ->
+        Step(),
+        get(next) =:= undefined andalso begin Test ! {holding, self()}, receive {continue, Fun} -> put(next, Fun) end end,
+        (get(next))()
+    end,
+    Pid = spawn(Node, fun() -> exit(Db:transaction(Run)) end),
+    receive {holding, Pid} -> Pid end.
+
+%% In Mnesia, a younger transaction does not queue but restarts.
+await_waiter(mnesia, Node, Apps) ->
+    Restarts = fun() -> erpc:call(Node, mnesia, system_info, [transaction_restarts]) end,
+    Before = Restarts(),
+    IsQueued = fun(App) -> erpc:call(App, mnesia, system_info, [lock_queue]) =/= [] end,
+    mnemon_suite:eventually(fun() -> Restarts() > Before orelse lists:any(IsQueued, Apps) end);
+await_waiter(mnemon, Node, _Apps) ->
+    mnemon_suite:eventually(fun() -> erpc:call(Node, mnemon, system_info, [lock_queue]) =/= [] end).

@@ -1,0 +1,38 @@
+%% The ETS mirror of a table, under concurrent writers and changes of the whole table.
+-module(mnemon_mirroring).
+
+-export([tests/2]).
+
+-spec tests([node()], [node()]) -> [{atom(), fun(() -> term())}].
+tests([_, Other, _], Members) ->
+    [{mirror, fun() ->
+         application:set_env(mnemon_client, local_reads, true),
+         try mirror(Other, Members) after application:unset_env(mnemon_client, local_reads) end
+     end}].
+
+mirror(Other, [First, Second, _]) ->
+    {atomic, ok} = erpc:call(Other, mnemon, create_table, [m, [{ram_copies, [Other]}]]),
+    ok = erpc:call(Other, mnemon, dirty_write, [{m, before, 0}]),
+    {atomic, ok} = mnemon:add_table_copy(m, node(), ram_copies),
+    [{m, before, 0}] = ets:tab2list(m),
+    own_writes(),
+    ok = erpc:call(Other, mnemon, dirty_delete, [m, before]),
+    mnemon_suite:eventually(fun() -> ets:tab2list(m) =:= [{m, count, 100}] end),
+    %% No application node announces these changes.
+    ok = gen_server:call({mnemon, First}, {clear_table, m}),
+    ok = gen_server:call({mnemon, Second}, {write, m, {m, later, 1}}),
+    mnemon_suite:eventually(fun() -> ets:tab2list(m) =:= [{m, later, 1}] end),
+    {atomic, ok} = mnemon:transform_table(m, fun({m, Key, N}) -> {m, Key, N, new} end, [key, val, added]),
+    [{m, later, 1, new}] = ets:tab2list(m),
+    {atomic, ok} = mnemon:del_table_copy(m, node()),
+    mnemon_suite:eventually(fun() -> ets:whereis(m) =:= undefined end),
+    [{m, later, 1, new}] = mnemon:dirty_read(m, later).
+
+%% Each writer sees at least its own increment.
+own_writes() ->
+    Work = fun() ->
+        [begin Sum = mnemon:dirty_update_counter(m, count, 1), true = ets:lookup_element(m, count, 3) >= Sum end
+         || _ <- lists:seq(1, 25)]
+    end,
+    Workers = [spawn_monitor(Work) || _ <- lists:seq(1, 4)],
+    [normal = receive {'DOWN', Monitor, _, _, Reason} -> Reason end || {_, Monitor} <- Workers].

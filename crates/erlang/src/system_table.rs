@@ -1,0 +1,52 @@
+//! The tables in which the nodes keep state for Erlang clients. They are created on first use, on all nodes.
+
+use std::sync::Arc;
+
+use mnemon_table::schema::Placement;
+use mnemon_table::{Catalog, Table, TableError};
+
+/// A table with a key and one value. Erlang clients do not see it in the list of tables.
+#[derive(Clone, Copy)]
+pub(crate) struct SystemTable(&'static str);
+
+impl SystemTable {
+    /// Explicit locks and the leases of their owners.
+    pub(crate) const LOCKS: Self = Self("mnemon.erlang_locks");
+    /// The application nodes that have a schema.
+    pub(crate) const NODES: Self = Self("mnemon.erlang_nodes");
+
+    pub(crate) fn has_name(name: &str) -> bool {
+        [Self::LOCKS.0, Self::NODES.0].contains(&name)
+    }
+
+    /// The table, unless it has never been used.
+    pub(crate) async fn find(self, catalog: &Catalog) -> Result<Option<Arc<Table>>, TableError> {
+        match catalog.open(self.0).await {
+            Err(TableError::NoTable(_)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Opens the table. Creates it if necessary, and replicates it if this node has since formed a cluster.
+    pub(crate) async fn open(self, catalog: &Catalog) -> Result<Arc<Table>, TableError> {
+        let is_clustered = catalog.router().member_name().is_some();
+        match catalog.get(self.0) {
+            Ok(_) if is_clustered && !catalog.directory().is_replicated(self.0) => {
+                Box::pin(catalog.admin().place_table(self.0, Placement::All)).await?;
+            }
+            Err(TableError::NoTable(_)) => {
+                let placement = if is_clustered { Placement::All } else { Placement::Local };
+                match catalog
+                    .admin()
+                    .create_anywhere(catalog.schema(self.0).placement(placement).build()?)
+                    .await
+                {
+                    Ok(_) | Err(TableError::TableExists(_)) => {}
+                    Err(cause) => return Err(cause),
+                }
+            }
+            found => return found,
+        }
+        catalog.get(self.0)
+    }
+}
