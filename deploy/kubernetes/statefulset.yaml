@@ -1,4 +1,4 @@
-# Three nodes of Mnemon that are one cluster. How to install, scale and update it: docs/kubernetes.md.
+# Three nodes of Mnemon that are one cluster. How to install, scale and update it: docs/how-to/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

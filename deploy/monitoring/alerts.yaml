@@ -2,7 +2,7 @@
 groups:
   - name: mnemon
     rules:
-      # Alarms raised by the nodes. docs/alarms.md describes each alarm and its remedy.
+      # Alarms raised by the nodes. docs/reference/alarms.md describes each alarm and its remedy.
       - alert: MnemonWarning
         expr: mnemon_alarm == 1
         for: 1m

@@ -1,5 +1,5 @@
 %% Mnesia's API for the tables of Mnemon nodes. Each function has the arguments and results of the
-%% function with the same name in mnesia. docs/erlang-module.md lists the differences.
+%% function with the same name in mnesia. docs/reference/erlang-module.md lists the differences.
 -module(mnemon).
 
 -export([start/0, start/1, stop/0, lkill/0, create_schema/1, create_schema/2, delete_schema/1, change_config/2]).

@@ -1,4 +1,4 @@
-//! The layout of backup files. `docs/formats.md` shows it byte by byte.
+//! The layout of backup files. `docs/internals/formats.md` shows it byte by byte.
 //!
 //! A file is a header followed by contiguous blocks, and the last block has the totals of all others. It is
 //! written and read sequentially, so a backup can be piped. Every byte is covered by a checksum. The header's

@@ -3,7 +3,7 @@
 //! A backup is one file with all or some tables as of one commit, whatever their storage. It is taken without
 //! blocking writers. It is compressed, and every byte is covered by a checksum. A backup can be verified,
 //! listed, traversed and rewritten record by record, and restored in the modes of `mnesia:restore`.
-//! `docs/backup.md` is the operator's guide, and `docs/formats.md` describes the file format.
+//! `docs/how-to/backup.md` is the operator's guide, and `docs/internals/formats.md` describes the file format.
 //!
 //! | looking for | file |
 //! |---|---|

@@ -52,7 +52,7 @@ pub enum TextFormat {
     #[default]
     Jsonl,
     /// RFC 4180, with a header of attribute names. A field is parsed according to its attribute's type: see
-    /// `docs/export.md`.
+    /// `docs/how-to/export.md`.
     Csv,
 }
 

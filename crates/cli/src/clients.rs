@@ -1,4 +1,4 @@
-//! Settings for Redis clients: passwords, users, TLS and limits. `docs/limits.md` explains the limits.
+//! Settings for Redis clients: passwords, users, TLS and limits. `docs/reference/limits.md` explains the limits.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Settings that let Erlang and Elixir nodes connect. `docs/erlang.md` explains them.
+//! Settings that let Erlang and Elixir nodes connect. `docs/reference/erlang.md` explains them.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -24,7 +24,7 @@
 //!   not arrived.
 //! - Ticks are answered regardless of running requests. Requests that examine many records run on separate
 //!   threads, and no process waits for another process's request.
-//! - A stored term is returned as it was written, within the limits in `docs/erlang-terms.md`.
+//! - A stored term is returned as it was written, within the limits in `docs/reference/erlang-terms.md`.
 //!
 //! ```text
 //! erlang                    one_for_one
@@ -35,7 +35,7 @@
 //! └── dialling NODE         maintains a connection to a configured node
 //! ```
 //!
-//! The manual is `docs/erlang.md` in the repository.
+//! The manual is `docs/reference/erlang.md` in the repository.
 
 mod acceptor;
 mod answer;

@@ -2,7 +2,7 @@
 //!
 //! Programs match [`Term`] exhaustively, so these values use shapes that contain the reserved atom `MARKER`:
 //! `{[MARKER, Kind, Field, …]}`, and `[Element, …, MARKER, Tail]` for an improper list. Kinds and fields are
-//! arranged to sort as in Erlang. `docs/erlang-terms.md` lists them; they are part of the storage format.
+//! arranged to sort as in Erlang. `docs/reference/erlang-terms.md` lists them; they are part of the storage format.
 //!
 //! Invariants: each Erlang value has one stored form. The decoder escapes reserved atoms, so no other Erlang
 //! value has that form. A shape with invalid fields is an ordinary tuple or list.

@@ -46,6 +46,6 @@ mod tests {
     fn the_manual_shows_the_whole_example() {
         let source = include_str!("fetch_twice.rs");
         let program = &source[source.find("\nuse ").unwrap()..source.find("\n#[cfg(test)]").unwrap()];
-        assert!(include_str!("../../../docs/http-cache.md").contains(&format!("```rust{program}```")));
+        assert!(include_str!("../../../docs/how-to/http-cache.md").contains(&format!("```rust{program}```")));
     }
 }

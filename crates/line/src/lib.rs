@@ -26,7 +26,7 @@
 //! └── line.door             accepts clients
 //! ```
 //!
-//! The protocol is documented in `docs/line.md` in the repository.
+//! The protocol is documented in `docs/reference/line.md` in the repository.
 
 mod acceptor;
 mod bucket;

@@ -59,7 +59,7 @@
 //! | Take a lock or elect a leader | [`Locks`] |
 //! | Serve Redis clients | [`NodeBuilder::resp`] |
 //!
-//! In the repository, `docs/embedding.md` is the tutorial, and `docs/deploying.md` describes a replicated service.
+//! In the repository, `docs/tutorials/embedding.md` is the tutorial, and `docs/how-to/deploying.md` describes a replicated service.
 //!
 //! # Cargo features
 //!
@@ -84,7 +84,7 @@
 //!
 //! Every operation and every transaction is atomic, and transactions are strictly serializable. Without a data
 //! directory, all data is lost when the process exits. With one, a machine crash may lose the last second of writes,
-//! unless the table has [`Durability::Commit`]. See `docs/guarantees.md` for the full guarantees.
+//! unless the table has [`Durability::Commit`]. See `docs/reference/guarantees.md` for the full guarantees.
 //!
 //! Unless its [`Error`] variant states otherwise, a failed operation had no effect. [`Error::is_retryable`] and
 //! [`Error::is_outcome_unknown`] show whether to repeat it.

@@ -18,7 +18,7 @@ use crate::node_monitor::NodeMonitor;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl NodeBuilder {
-    /// Sets the threshold of an alarm. Default: see `docs/alarms.md` in the repository.
+    /// Sets the threshold of an alarm. Default: see `docs/reference/alarms.md` in the repository.
     #[must_use]
     pub fn alarm(mut self, limit: AlarmLimit) -> Self {
         self.servers.operators.alarms.push(limit);

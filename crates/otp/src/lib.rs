@@ -15,7 +15,7 @@
 //! | `application` | [`Applications`], [`ApplicationSpec`] |
 //! | `sys`, `observer` | [`sys`], [`System::info`], [`System::tree`] |
 //!
-//! Names and semantics follow OTP unless a doc comment explains the difference. `docs/otp.md` in the
+//! Names and semantics follow OTP unless a doc comment explains the difference. `docs/reference/otp.md` in the
 //! repository has a detailed comparison, with the test for each item. The main differences are:
 //!
 //! - Mailboxes are bounded, and sending to a full mailbox returns an error. Exit signals, downs, replies and

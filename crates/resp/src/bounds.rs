@@ -1,4 +1,4 @@
-//! Limits on the server resources that clients may use, with their defaults. `docs/limits.md` lists them all.
+//! Limits on the server resources that clients may use, with their defaults. `docs/reference/limits.md` lists them all.
 
 use mnemon_platform::system;
 

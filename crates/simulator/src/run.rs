@@ -103,7 +103,7 @@ pub enum Mode {
     StoppingLastCopy,
     /// Hung disks on each node in turn, and on all at once. Needs three nodes and no tables.
     HungDisks,
-    /// Each cell of the table that opens `docs/guarantees.md`. Needs three nodes and no tables.
+    /// Each cell of the table that opens `docs/reference/guarantees.md`. Needs three nodes and no tables.
     Guarantees,
     /// The replacement of many nodes in turn, under writes. Needs few `group_slots`.
     Turnover,

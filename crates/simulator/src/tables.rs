@@ -182,7 +182,7 @@ impl Table {
         in_ram.filter_map(remaining).min()
     }
 
-    /// The moment after which writes to a RAM table may be lost when a process ends, if any. See `docs/guarantees.md`.
+    /// The moment after which writes to a RAM table may be lost when a process ends, if any. See `docs/reference/guarantees.md`.
     /// `members` excludes the nodes in `leaving`, which may still run after their removal.
     pub(crate) fn exposed_since(
         &self,

@@ -1,5 +1,5 @@
 //! A row as an entry of a checkpoint or a backup: version, expiry, key, value, in postcard's form. The order of fields is the
-//! format; `docs/formats.md` gives its history.
+//! format; `docs/internals/formats.md` gives its history.
 
 use std::sync::Arc;
 

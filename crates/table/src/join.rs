@@ -1,4 +1,4 @@
-//! Inner equality joins over several tables. `docs/joins.md` states their consistency and limits.
+//! Inner equality joins over several tables. `docs/reference/joins.md` states their consistency and limits.
 //!
 //! A [`Join`] is data. `plan` resolves its names and chooses a method for each table. A [`Cursor`] reads the first
 //! table in batches (`reader`), and passes each batch through one `stage` per further table. Rows that need grouping

@@ -111,7 +111,7 @@ impl Query {
         Self { condition, limit, reverse, names, comparisons, sort, needed, page_bytes, refinement }
     }
 
-    /// Parses a condition in the match language described in `docs/match.md`. O(bytes × nesting).
+    /// Parses a condition in the match language described in `docs/reference/match.md`. O(bytes × nesting).
     ///
     /// # Errors
     /// `BadQuery` for invalid JSON, an unknown attribute or operator, an invalid operand, and the errors of

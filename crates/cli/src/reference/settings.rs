@@ -1,4 +1,4 @@
-//! Generates the meaning and default columns of the settings tables in `docs/operating.md` from the flags.
+//! Generates the meaning and default columns of the settings tables in `docs/reference/settings.md` from the flags.
 //! Test code only.
 //!
 //! The row order and the last column are maintained in the page. `tests/it/manual.rs` checks that each
@@ -37,19 +37,18 @@ fn row(serve: &Command, line: &str) -> Option<String> {
 
 #[test]
 fn the_tables_of_settings_are_made_from_the_flags() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operating.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let page = std::fs::read_to_string(&path).unwrap();
-    let section = page.split("\n## ").find(|section| section.starts_with("Settings\n")).unwrap();
     let program = program();
     let serve = program.find_subcommand("serve").unwrap();
-    let made: String = section
+    let made: String = page
         .split_inclusive('\n')
         .map(|line| row(serve, line).unwrap_or_else(|| line.to_owned()))
         .collect();
     if std::env::var_os("MNEMON_BLESS").is_some() {
-        return std::fs::write(&path, page.replace(section, &made)).unwrap();
+        return std::fs::write(&path, made).unwrap();
     }
-    for (found, made) in section.lines().zip(made.lines()) {
+    for (found, made) in page.lines().zip(made.lines()) {
         assert_eq!(found, made, "write it with `MNEMON_BLESS=1 cargo test -p mnemon-cli tables_of_settings`");
     }
 }

@@ -24,7 +24,7 @@ Tab              completes command names, and table names after T. commands
 Up, Ctrl-R       browses and searches the history; lines that start with a space are not saved
 Ctrl-C           discards the line, or stops listening
 exit, Ctrl-D     exits the shell
-Quote arguments as in redis-cli: T.WRITE users '{\"id\":1}'. Each command is explained in docs/commands.md.
+Quote arguments as in redis-cli: T.WRITE users '{\"id\":1}'. Each command is explained in docs/reference/commands.md.
 ";
 
 /// The server's commands and tables.

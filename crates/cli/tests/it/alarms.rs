@@ -261,7 +261,7 @@ fn memory_descriptors_processes_and_the_age_of_backups_are_measured() {
 #[test]
 fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
     let read = |path: &str| std::fs::read_to_string(crate::tidy::workspace().join(path)).expect(path);
-    let page = read("docs/alarms.md").to_lowercase();
+    let page = read("docs/reference/alarms.md").to_lowercase();
     for (source, before) in [
         ("crates/http/src/alarms/conditions.rs", "name: \""),
         ("crates/http/src/alarms/limits.rs", "\n    (\""),

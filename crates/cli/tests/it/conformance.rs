@@ -2,7 +2,7 @@
 //! from one without.
 //!
 //! A feature must give the same result everywhere, except as listed in `limitations.rs`. That list must be
-//! exact, and `docs/features.md` is generated from it. The list and the scripts are in `mnemon_testkit::conformance`.
+//! exact, and `docs/reference/features.md` is generated from it. The list and the scripts are in `mnemon_testkit::conformance`.
 
 mod cache;
 mod clients;

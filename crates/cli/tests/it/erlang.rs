@@ -1,4 +1,4 @@
-//! Runs the session of `docs/erlang.md` in a real Elixir node against three nodes, one of which is killed partway.
+//! Runs the session of `docs/reference/erlang.md` in a real Elixir node against three nodes, one of which is killed partway.
 
 use std::path::{Path, PathBuf};
 
@@ -77,7 +77,7 @@ fn the_documented_elixir_session_survives_a_node_kill() {
         cluster.node(2).banner()
     );
 
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/erlang.md"))
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/erlang.md"))
         .expect("the page is there");
     let sessions = sessions(&page);
     let [before, after] = &*sessions else { panic!("two parts are expected: {sessions:?}") };

@@ -16,7 +16,7 @@ const MEMORY_BYTES: u64 = 16 << 20;
 const BODY_BYTES: usize = 4 << 10;
 const ROWS: u64 = 8 * MEMORY_BYTES / BODY_BYTES as u64;
 const PIPELINE_DEPTH: u64 = 64;
-/// The additional memory that `docs/limits.md` allows: allocator caches, buffers for flushes, compactions and
+/// The additional memory that `docs/reference/limits.md` allows: allocator caches, buffers for flushes, compactions and
 /// the log, and replies in flight.
 const OVERHEAD_BYTES: u64 = 48 << 20;
 /// The memory of a running transformation: pages of both schemas, and their log entries.

@@ -1,21 +1,22 @@
-//! `docs/operating.md` lists exactly the settings and metrics that the program has.
+//! The manual lists exactly the settings, metrics and health checks that the program has.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use crate::process::{Running, binary, binary_on, finished, wait_until};
 
-fn manual() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operating.md");
-    std::fs::read_to_string(path).expect("the manual can be read")
+const SETTINGS: &str = include_str!("../../../../docs/reference/settings.md");
+const METRICS: &str = include_str!("../../../../docs/reference/metrics.md");
+const OPERATING: &str = include_str!("../../../../docs/how-to/operating.md");
+
+/// The names in the first column of all tables.
+fn names(text: &str) -> BTreeSet<String> {
+    text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).map(str::to_owned).collect()
 }
 
-/// The names in the first column of all tables below a heading, up to the next heading of its rank.
-fn names_below(manual: &str, heading: &str) -> BTreeSet<String> {
-    let (_, rest) = manual.split_once(&format!("\n## {heading}\n")).expect("the heading is there");
-    let section = rest.split("\n## ").next().unwrap_or(rest);
-    let names = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    names.map(str::to_owned).collect()
+/// The [`names`] below a heading, up to the next heading of its rank.
+fn names_below(page: &str, heading: &str) -> BTreeSet<String> {
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect("the heading is there");
+    names(rest.split("\n## ").next().unwrap_or(rest))
 }
 
 #[test]
@@ -25,15 +26,14 @@ fn every_setting_is_explained() {
     let known: BTreeSet<String> =
         settings.iter().filter_map(|setting| Some(setting["name"].as_str()?.to_owned())).collect();
     assert!(known.len() > 10, "{known:?}");
-    assert_eq!(names_below(&manual(), "Settings"), known);
+    assert_eq!(names(SETTINGS), known);
 }
 
 /// The test changes only the sample's ports, because they may be in use on this machine.
 #[test]
 fn the_sample_configuration_starts_a_node_as_printed() {
-    let manual = manual();
     let samples: Vec<&str> =
-        manual.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        SETTINGS.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let [sample] = samples[..] else { panic!("one sample is expected: {samples:?}") };
     assert!(sample.contains(":7070\""), "{sample}");
     let here = crate::data::place("manual-sample");
@@ -65,7 +65,7 @@ fn every_metric_is_explained() {
     let text = crate::operator::get(&node, "/metrics");
     let known = metric_names(&text);
     assert!(known.len() > 10, "{text}");
-    assert_eq!(names_below(&manual(), "Metrics"), known);
+    assert_eq!(names_below(METRICS, "Metrics"), known);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn every_cluster_metric_is_explained() {
     let data = crate::data::place("manual-cluster-metrics");
     let node = Running::start(binary_on(&data).args(["--http", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]));
     let known = metric_names(&crate::operator::get(&node, "/metrics"));
-    assert_eq!(names_below(&manual(), "Cluster metrics"), &known - &names_below(&manual(), "Metrics"));
+    assert_eq!(names_below(METRICS, "Cluster metrics"), &known - &names_below(METRICS, "Metrics"));
 }
 
 fn metric_names(text: &str) -> BTreeSet<String> {
@@ -91,7 +91,7 @@ fn every_check_is_explained() {
     // The name follows a marker: `[+]`, `[-]` or `[!]`.
     let checks = text.lines().filter_map(|line| line.strip_prefix('[')?.split_once(']')?.1.split(' ').next());
     let known: BTreeSet<String> = checks.map(str::to_owned).collect();
-    let explained = names_below(&manual(), "Health");
+    let explained = names_below(OPERATING, "Health");
     let checks: BTreeSet<String> = explained.into_iter().filter(|name| !name.starts_with('/')).collect();
     assert_eq!(checks, known);
 }

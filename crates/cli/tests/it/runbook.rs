@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/runbook.md` as they are printed.
+//! Runs the commands of `docs/how-to/runbook.md` as they are printed.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -77,7 +77,7 @@ impl Site {
 
 /// The commands of each section.
 fn sections() -> Vec<Vec<String>> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/runbook.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/how-to/runbook.md");
     let commands = |section: &str| {
         let blocks = section.split("```").filter_map(|block| block.strip_prefix("sh\n"));
         blocks.flat_map(str::lines).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! The layout of checkpoint files. `docs/formats.md` shows it byte by byte.
+//! The layout of checkpoint files. `docs/internals/formats.md` shows it byte by byte.
 
 use super::{CheckpointHeader, MAX_META_BYTES};
 use crate::error::DiscError;

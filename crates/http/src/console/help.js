@@ -4,13 +4,20 @@
 import { el, fill } from "./page.js";
 
 /**
+ * The path in the repository of a page that the alarms' page links to.
+ * @param {string} link
+ * @returns {string}
+ */
+const pathOf = (link) => new URL(link, "file:///docs/reference/").pathname.slice(1);
+
+/**
  * Renders a paragraph of Markdown. Links to other pages of the manual become their file names.
  * @param {string} block
  * @returns {HTMLElement}
  */
 function paragraph(block) {
   if (/^(```|\||- )/.test(block)) return el("pre", {}, block.replaceAll(/^```.*$/gm, "").trim());
-  const text = block.replaceAll(/\[([^\]]+)\]\(([^)#]*)[^)]*\)/g, (_, label, file) => (file ? `${label} (docs/${file})` : label));
+  const text = block.replaceAll(/\[([^\]]+)\]\(([^)#]*)[^)]*\)/g, (_, label, file) => (file ? `${label} (${pathOf(file)})` : label));
   return el("p", {}, text.split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part.replaceAll("*", ""))));
 }
 

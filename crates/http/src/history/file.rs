@@ -1,4 +1,4 @@
-//! The history file, which preserves the history across restarts. `docs/formats.md` describes its format.
+//! The history file, which preserves the history across restarts. `docs/internals/formats.md` describes its format.
 //!
 //! Invariants: the file is either complete or absent, no matter when the node is killed. A file that is
 //! damaged or has a newer version is ignored.

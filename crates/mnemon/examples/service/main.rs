@@ -1,4 +1,4 @@
-//! A web service that runs as three disposable replicas. `docs/deploying.md` walks through it.
+//! A web service that runs as three disposable replicas. `docs/how-to/deploying.md` walks through it.
 
 #![allow(clippy::print_stdout, reason = "an example prints its results")]
 

@@ -140,7 +140,7 @@ impl NodeBuilder {
 #[cfg(feature = "erlang")]
 impl NodeBuilder {
     /// Lets Erlang and Elixir nodes with the same cookie call tables as registered processes, and call this
-    /// program's functions with `rpc:call`. The traffic is not encrypted. See `docs/erlang.md` in the
+    /// program's functions with `rpc:call`. The traffic is not encrypted. See `docs/reference/erlang.md` in the
     /// repository. Default: disabled.
     ///
     /// ```

@@ -144,7 +144,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.traced(operation, work).await
     }
 
-    /// Parses a query in the match language described in `docs/match.md`.
+    /// Parses a query in the match language described in `docs/reference/match.md`.
     ///
     /// # Errors
     /// [`Error::BadQuery`].

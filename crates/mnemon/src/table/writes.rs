@@ -23,7 +23,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Writes a record, replacing any record with the same key. In a bag, adds the record unless an equal one
     /// exists. The table's time to live applies.
     ///
-    /// Stored fields that `T` does not know are kept; see `docs/deploying.md` in the repository.
+    /// Stored fields that `T` does not know are kept; see `docs/how-to/deploying.md` in the repository.
     ///
     /// # Errors
     /// [`Error::BadRecord`] if the value cannot be encoded or does not match the table's schema;

@@ -2,8 +2,8 @@
 
 const PAGES: &[(&str, &str)] = &[
     ("README.md", include_str!("../../../../README.md")),
-    ("docs/embedding.md", include_str!("../../../../docs/embedding.md")),
-    ("docs/deploying.md", include_str!("../../../../docs/deploying.md")),
+    ("docs/tutorials/embedding.md", include_str!("../../../../docs/tutorials/embedding.md")),
+    ("docs/how-to/deploying.md", include_str!("../../../../docs/how-to/deploying.md")),
 ];
 
 const EXAMPLES: &[&str] = &[
@@ -62,7 +62,7 @@ fn only_lines_of_one_example_in_their_order_are_a_quotation() {
 
 #[test]
 fn each_block_of_the_tutorial_is_a_whole_program() {
-    let tutorial = include_str!("../../../../docs/embedding.md");
+    let tutorial = include_str!("../../../../docs/tutorials/embedding.md");
     for block in tutorial.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()) {
         let is_whole = |example: &&str| example.find("\nuse ").is_some_and(|at| example[at + 1..] == *block);
         assert!(EXAMPLES.iter().any(is_whole), "copy an example from its first `use` to its end:\n{block}");

@@ -43,7 +43,7 @@ impl NodeBuilder {
         self
     }
 
-    /// A second secret that this node accepts from other nodes during a rotation; see `docs/cluster.md` in
+    /// A second secret that this node accepts from other nodes during a rotation; see `docs/how-to/cluster.md` in
     /// the repository. Default: none, which is the same as an empty string.
     #[must_use]
     pub fn accepted_secret(mut self, secret: impl Into<String>) -> Self {
@@ -91,7 +91,7 @@ impl NodeBuilder {
     }
 
     /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
-    /// `docs/upgrading.md` in the repository. Default: the newest level.
+    /// `docs/how-to/upgrading.md` in the repository. Default: the newest level.
     #[must_use]
     pub fn max_format_level(mut self, level: u16) -> Self {
         self.cluster.max_format_level = Some(level);

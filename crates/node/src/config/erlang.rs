@@ -26,7 +26,7 @@ impl ErlangSettings {
 }
 
 impl NodeBuilder {
-    /// Accepts connections from Erlang and Elixir nodes that have the cookie; see `docs/erlang.md` in the
+    /// Accepts connections from Erlang and Elixir nodes that have the cookie; see `docs/reference/erlang.md` in the
     /// repository. The traffic is not encrypted, so use a loopback address unless the network is trusted.
     /// Default: disabled.
     #[must_use]

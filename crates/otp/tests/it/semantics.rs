@@ -28,7 +28,7 @@ fn named(page: &str) -> Vec<(String, Vec<String>)> {
 #[test]
 fn every_line_of_the_comparison_names_a_test_that_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("../../docs/otp.md")).expect("the page stands in docs");
+    let page = fs::read_to_string(root.join("../../docs/reference/otp.md")).expect("the page stands in docs");
     let mut text = String::new();
     for folder in
         ["src", "tests", "../distribution/src", "../distribution/tests", "../replica/src", "../cli/src"]
@@ -49,7 +49,7 @@ fn every_line_of_the_comparison_names_a_test_that_exists() {
 #[test]
 fn the_comparison_marks_what_is_model_checked_and_nothing_else() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("../../docs/otp.md")).expect("the page stands in docs");
+    let page = fs::read_to_string(root.join("../../docs/reference/otp.md")).expect("the page stands in docs");
     let mut models = String::new();
     sources(&root.join("tests/model"), &mut models);
     let mut marked = 0;

@@ -1,4 +1,4 @@
-//! Generates `docs/commands.md` from the command table and a guide. Test code only.
+//! Generates `docs/reference/commands.md` from the command table and a guide. Test code only.
 //!
 //! `MNEMON_BLESS=1 cargo test -p mnemon-resp docs` writes the page. Without the variable, the test fails if
 //! the page is stale.
@@ -131,7 +131,7 @@ fn the_guide_mentions_every_table_command() {
 
 #[test]
 fn the_page_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = page();
     if std::env::var_os("MNEMON_BLESS").is_some_and(|value| value == "1") {
         std::fs::write(&path, &page).unwrap();
@@ -141,6 +141,6 @@ fn the_page_is_up_to_date() {
     let line = differs.unwrap_or_else(|| found.lines().count().min(page.lines().count())) + 1;
     assert!(
         found == page,
-        "docs/commands.md is stale from line {line} on: write it with `MNEMON_BLESS=1 cargo test -p mnemon-resp docs`"
+        "docs/reference/commands.md is stale from line {line} on: write it with `MNEMON_BLESS=1 cargo test -p mnemon-resp docs`"
     );
 }

@@ -1,4 +1,4 @@
-//! Checks each cell of the table of placements and failures that opens `docs/guarantees.md`.
+//! Checks each cell of the table of placements and failures that opens `docs/reference/guarantees.md`.
 //!
 //! A row begins with the options of `T.CREATE`. A cell begins with its outcome, and mentions `data_lost` if that alarm
 //! names the table.
@@ -21,7 +21,7 @@ use crate::invariants::losses::reports_loss_of;
 use crate::operations::{command, membership};
 use crate::timeline::note;
 
-const MANUAL: &str = include_str!("../../../../docs/guarantees.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/guarantees.md");
 
 /// The node that the manual calls `n3`.
 const FAILING: usize = 2;

@@ -1,6 +1,6 @@
 //! The metadata that describes the state of a row tree. It is written with every batch, under a reserved key.
 //!
-//! Layout: a byte for the format, then the postcard form of [`Meta`]; `docs/formats.md` gives its history.
+//! Layout: a byte for the format, then the postcard form of [`Meta`]; `docs/internals/formats.md` gives its history.
 
 use mnemon_disc::DiscError;
 use mnemon_disc::rows::RowTree;

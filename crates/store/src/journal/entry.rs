@@ -1,7 +1,7 @@
 //! The encoding of a journal entry: the commit clock, followed by the commit or schema change.
 //!
 //! Layout: clock (8 bytes, little endian), then the postcard form of [`Entry`]. The order of variants and fields is the
-//! format; `docs/formats.md` gives its history.
+//! format; `docs/internals/formats.md` gives its history.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Parser for the match language, which expresses conditions as JSON. See `docs/match.md`.
+//! Parser for the match language, which expresses conditions as JSON. See `docs/reference/match.md`.
 //!
 //! Condition objects are split into raw members here. Values are parsed by [`mnemon_term::json`], so they
 //! mean the same as in records.

@@ -148,7 +148,7 @@ pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Fixed partitions",
         reason: "The cluster places the replicas of each partition. To change their number, use\n\
-                 [`T.PLACE … PARTITIONS`](cluster.md#changing-the-layout).",
+                 [`T.PLACE … PARTITIONS`](../how-to/cluster.md#changing-the-layout).",
         placements: &[Partitioned],
         is_on_all_nodes: true,
         errors: UNSUPPORTED,

@@ -1,4 +1,4 @@
-//! Generates the tables of `docs/features.md` from the features and their limitations.
+//! Generates the tables of `docs/reference/features.md` from the features and their limitations.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -43,7 +43,7 @@ fn generate(features: &[Feature]) -> Result<String, std::fmt::Error> {
 
 #[test]
 fn the_feature_matrix_is_up_to_date() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/features.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/features.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let (introduction, found) = page.split_once(MARK).unwrap();
     let generated = generate(&features()).unwrap();

@@ -135,7 +135,7 @@ fn depth_and_size_are_bounded() {
 
 #[test]
 fn the_examples_of_the_documentation_are_read() {
-    let text = include_str!("../../../../../docs/match.md");
+    let text = include_str!("../../../../../docs/reference/match.md");
     let blocks: Vec<&str> =
         text.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() >= 5);
