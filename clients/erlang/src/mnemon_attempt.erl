@@ -93,7 +93,7 @@ fetch(Tab, Request) ->
             remember(Tab, Request, Result),
             {ok, Result};
         {{error, {locked, Lock}}, _} ->
-            mnemon_locks:acquire(Lock),
+            mnemon_locks:acquire_missing(Lock),
             fetch(Tab, Request);
         {{error, {Reason, _}} = Error, #attempt{is_retried = IsRetried}} ->
             _ = Reason =:= conflict andalso IsRetried orelse abandon(),
@@ -123,7 +123,7 @@ commit(Writes) ->
     after_commit(mnemon_commit:send(lists:reverse(Reads, Writes), Writes, Loop), Writes).
 
 after_commit({error, {locked, Lock}}, Writes) ->
-    mnemon_locks:acquire(Lock),
+    mnemon_locks:acquire_missing(Lock),
     commit(Writes);
 after_commit({error, {Reason, _}} = Error, _Writes) ->
     _ = Reason =:= lock_lost andalso mnemon_locks:lose(),

@@ -23,11 +23,13 @@ choose_client_id() ->
 -spec send([tuple()], [tuple()], mnemon_attempt:open()) -> mnemon_rpc:reply().
 send(Steps, Writes, Loop) ->
     Tabs = lists:usort([element(1, Step) || Step <- Steps]),
-    Slot = take_slot(),
+    %% After a restart of the application, the slot must not return to the new list.
+    Free = ets:whereis(?MODULE),
+    Slot = take_slot(Free),
     try
         submit(#{steps => Steps, writes => Writes, tables => Tabs, slot => Slot}, Loop, ?MAX_SENDS)
     after
-        catch ets:insert(?MODULE, {Slot})
+        catch ets:insert(Free, {Slot})
     end.
 
 submit(#{tables := Tabs, slot := Slot} = Commit, Loop, Sends) ->
@@ -99,8 +101,8 @@ groups({groups, Tabs, _} = CacheKey, Context) ->
             Reply
     end.
 
-take_slot() ->
-    case ets:first(?MODULE) of
+take_slot(Free) ->
+    case ets:first(Free) of
         '$end_of_table' -> ets:update_counter(mnemon_cache, slots, 1);
-        Slot -> case ets:take(?MODULE, Slot) of [_] -> Slot; [] -> take_slot() end
+        Slot -> case ets:take(Free, Slot) of [_] -> Slot; [] -> take_slot(Free) end
     end.

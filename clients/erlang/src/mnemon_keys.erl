@@ -15,11 +15,12 @@ step(Mode, Tab, Direction, From) ->
         [] -> '$end_of_table'
     end.
 
-neighbour(dirty, #{name := Tab, wire := Wire}, Direction, From) ->
+%% The mirror of a set or bag has another order than the cluster, and may become outdated between two steps.
+neighbour(dirty, #{name := Tab, wire := Wire, type := Type}, Direction, From) ->
     Verb = case {Direction, From} of {next, []} -> first; {prev, []} -> last; _ -> Direction end,
-    case mnemon_mirror:read(Tab, fun(Mirror) -> apply(ets, Verb, [Mirror | From]) end) of
+    case Type =:= ordered_set andalso mnemon_mirror:read(Tab, fun(Mirror) -> apply(ets, Verb, [Mirror | From]) end) of
         {ok, Key} -> [Key];
-        none -> [mnemon_rpc:value(Tab, mnemon_rpc:call(read, list_to_tuple([Verb, Wire | From])))]
+        _ -> [mnemon_rpc:value(Tab, mnemon_rpc:call(read, list_to_tuple([Verb, Wire | From])))]
     end;
 neighbour(transaction, #{type := ordered_set} = Def, Direction, From) ->
     Written = mnemon_writes:neighbour(Def, Direction, From, fun(Key) -> visible(Def, Key) end),

@@ -22,7 +22,9 @@ resolve(Def) ->
 create(Def, Name) ->
     Type = case mnemon_info:storage_type(Def, node()) of unknown -> disc_copies; Known -> Known end,
     Options = maps:to_list(maps:with([type, attributes, record_name, index, access_mode], Def)),
-    case mnemon_rpc:call(schema, {create_table, Name, mnemon_options:translate(Name, [{Type, [node()]} | Options])}) of
+    #{annotation := Annotation} = Request = mnemon_options:translate(Name, [{Type, [node()]} | Options]),
+    Annotated = maps:merge(mnemon_table:annotated(Annotation), maps:with([transformations], Def)),
+    case mnemon_rpc:call(schema, {create_table, Name, Request#{annotation := mnemon_table:annotation(Annotated)}}) of
         {error, {Reason, _} = Error} when Reason =/= already_exists -> mnemon_rpc:fail(map_get(name, Def), Error);
         _ -> mnemon_table:describe(Name)
     end.

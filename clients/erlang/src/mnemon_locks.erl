@@ -4,7 +4,7 @@
 %% process dies. The ETS table of this module lists the locks that each keeper has to release.
 -module(mnemon_locks).
 
--export([start/1, finish/0, request/2, acquire/1, acquire_for/2, begin_attempt/0, lose/0]).
+-export([start/1, finish/0, request/2, acquire_missing/1, acquire_for/2, begin_attempt/0, lose/0]).
 -export([lock_all_reads/0, locks_all_reads/0, has_locks/0, context/0, list/1]).
 -export_type([lock/0]).
 
@@ -66,14 +66,31 @@ request_on_table(Tab, Keys, Kind) ->
     [Node || {Node, _} <- mnemon_info:copies(Def)].
 
 %% Waits for a lock. If that could deadlock, releases all locks and ends the attempt.
--spec acquire(lock()) -> ok.
 acquire({Resource, _, Kind} = Lock) ->
-    Held = maps:get(Resource, (get(?MODULE))#locks.held, []),
-    case lists:any(fun(Own) -> covers(Own, Lock) end, Held) of
-        true -> ok;
-        false when length(Held) >= ?MAX_RECORD_LOCKS -> enqueue({Resource, [], Kind});
-        false -> enqueue(Lock)
+    case {is_held(Lock), length(held_on(Resource)) >= ?MAX_RECORD_LOCKS} of
+        {true, _} -> ok;
+        {false, true} -> enqueue({Resource, [], Kind});
+        {false, false} -> enqueue(Lock)
     end.
+
+%% Takes a lock for whose lack a node has refused a step. If the transaction had it, its lease has lapsed.
+-spec acquire_missing(lock()) -> ok.
+acquire_missing(Lock) ->
+    case is_held(Lock) of
+        true -> yield(Lock);
+        false -> acquire(Lock)
+    end.
+
+is_held({Resource, _, _} = Lock) -> lists:any(fun(Own) -> covers(Own, Lock) end, held_on(Resource)).
+
+held_on(Resource) -> maps:get(Resource, (get(?MODULE))#locks.held, []).
+
+%% Releases all locks and ends the attempt. The next one first waits for this lock.
+-spec yield(lock()) -> no_return().
+yield(Lock) ->
+    store((get(?MODULE))#locks{wanted = [Lock]}),
+    lose(),
+    mnemon:abort({cyclic, Lock}).
 
 covers({_, Keys, Kind}, {_, Wanted, WantedKind}) ->
     (Keys =:= [] orelse Keys =:= Wanted) andalso (Kind =:= write orelse WantedKind =:= read).
@@ -100,9 +117,7 @@ enqueue({Resource, _, _} = Lock) ->
             ets:delete_object(?MODULE, {Owner, self(), Lock, waiting}),
             store(Locks#locks{held = Held#{Resource => [Lock | maps:get(Resource, Held, [])]}});
         {error, {deadlock, _}} ->
-            store(Locks#locks{wanted = [Lock]}),
-            lose(),
-            mnemon:abort({cyclic, Lock});
+            yield(Lock);
         {error, Reason} ->
             mnemon_rpc:fail(element(2, Resource), Reason)
     end.

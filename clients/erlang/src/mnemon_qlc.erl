@@ -103,6 +103,7 @@ lookup(Tab, Pos, Value) ->
 count_lookup(Mode, Tab, Pos) ->
     State = case get({?MODULE, Tab, lookups}) of
         undefined -> 1;
+        {_, _} when Mode =:= transaction -> 1;
         {_, #{Pos := _}} = Known -> Known;
         {Def, Known} -> {Def, Known#{Pos => group(Pos, lists:append(maps:values(map_get(2, Known))))}};
         Count when Count band (Count - 1) =:= 0, Count >= ?MIN_LOOKUPS -> read_if_cheaper(Mode, Tab, Count);

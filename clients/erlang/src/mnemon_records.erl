@@ -31,14 +31,22 @@ read_many(Mode, Def, Ids) ->
     Rows = by_key(Def, stored(Mode, Def, {read_many, Ids})),
     [visible(Mode, Def, Id, maps:get(Id, Rows, [])) || Id <- Ids].
 
-%% The result of a read request, without the transaction's writes.
+%% The result of a read request, without the transaction's writes. A dirty page of large records has fewer keys.
 -spec stored(mode(), definition(), tuple()) -> [tuple()].
 stored(Mode, #{name := Tab, wire := Wire} = Def, Request) ->
     Reply = case Mode of
         transaction -> mnemon_attempt:read(Wire, Request);
         dirty -> mnemon_rpc:call(read, erlang:insert_element(2, Request, Wire))
     end,
-    mnemon_table:from_wire(Def, mnemon_rpc:value(Tab, Reply)).
+    case {Mode, Request, Reply} of
+        {dirty, {read_many, [_, _ | _] = Keys}, {error, {too_large, _}}} ->
+            {First, Second} = lists:split(length(Keys) div 2, Keys),
+            stored(dirty, Def, {read_many, First}) ++ stored(dirty, Def, {read_many, Second});
+        {dirty, _, {error, {too_large, _}}} when element(1, Request) =:= page, element(4, Request) > 1 ->
+            stored(dirty, Def, setelement(4, Request, element(4, Request) div 2));
+        _ ->
+            mnemon_table:from_wire(Def, mnemon_rpc:value(Tab, Reply))
+    end.
 
 %% Reads all stored records in a transaction, by key ID. Its later reads of the table need no request.
 -spec stored_rows(definition()) -> #{term() => [tuple()]}.

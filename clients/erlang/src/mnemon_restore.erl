@@ -87,8 +87,14 @@ write(Item) ->
 batches([]) ->
     [];
 batches(Items) ->
-    Batch = lists:sublist(Items, ?BATCH_RECORDS),
+    Batch = within_limit(lists:sublist(Items, ?BATCH_RECORDS)),
     [Batch | batches(lists:nthtail(length(Batch), Items))].
+
+within_limit(Items) ->
+    case length(Items) > 1 andalso erlang:external_size(Items) > ?MAX_BYTES of
+        true -> within_limit(lists:sublist(Items, length(Items) div 2));
+        false -> Items
+    end.
 
 %% A table that already has the wanted definition is only cleared, which keeps the restore atomic.
 schema_changes({Tab, Operation, Listed, Items}) ->

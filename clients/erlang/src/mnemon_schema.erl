@@ -65,7 +65,7 @@ run(Tab, Change) ->
 
 %% The table itself changes last, so that a repeated call skips the contents that an interrupted one has changed.
 change_table(#{name := Tab} = Def, Change) ->
-    Shape = fun(Of) -> maps:with([attributes, record_name, index, access_mode], Of) end,
+    Shape = fun(Of) -> maps:with([attributes, record_name, index, access_mode, transformations], Of) end,
     Contents = [mnemon_table:describe(Name) || concerns_content(Change), Name <- mnemon_local_content:tables(Def)],
     _ = [ok = mnemon_rpc:value(Tab, send(Content, Change)) || Content <- Contents, Shape(Content) =:= Shape(Def)],
     Reply = send(Def, Change),
@@ -99,6 +99,7 @@ change_holders(Tab, {del_copy, Node}) ->
 change_holders(Tab, {move_copy, From, To}) ->
     Def = mnemon_table:fetch(Tab),
     check_writable(Def),
+    map_get(local_content, Def) andalso mnemon:abort({"Cannot move table with local content", Tab}),
     Type = proplists:get_value(From, mnemon_info:copies(Def)),
     Type =:= undefined andalso mnemon:abort({badarg, Tab, unknown}),
     ok = mnemon_rpc:value(Tab, run(Tab, {add_copy, To, Type})),

@@ -4,7 +4,7 @@
 %% the nodes do not know about a table is in its annotation, a Base64-encoded map in the external term format.
 -module(mnemon_table).
 
--export([lookup/1, require/3, fetch/1, describe/1, defaults/1, forget/1, annotation/1]).
+-export([lookup/1, require/3, fetch/1, describe/1, defaults/1, forget/1, annotation/1, annotated/1]).
 -export([names/0, wire_names/0, all/0, available/0]).
 -export([position/2, attribute/2, fits/2, to_wire/2, from_wire/2, key_id/2]).
 -export_type([definition/0]).
@@ -13,7 +13,7 @@
 
 -define(CACHE_MS, 1000).
 -define(ANNOTATED, [record_name, user_properties, holders, has_members, is_dropping, names, cookie, local_content,
-                    frag_properties, foreign_annotation]).
+                    frag_properties, transformations, foreign_annotation]).
 
 %% The definition for an access to the table's records.
 -spec lookup(atom()) -> definition().
@@ -112,6 +112,7 @@ forget(Tab) ->
 annotation(Def) -> base64:encode(term_to_binary(maps:with(?ANNOTATED, Def))).
 
 %% Another program may have stored something else in the annotation, which is then kept inside it.
+-spec annotated(binary()) -> definition().
 annotated(<<>>) ->
     #{};
 annotated(Text) ->

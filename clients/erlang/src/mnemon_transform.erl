@@ -14,7 +14,8 @@ run(#{name := Tab, wire := Wire, index := Indexed, annotation := Annotation} = D
     maps:foreach(fun(Name, Value) -> mnemon_options:check(Tab, {Name, Value}) end, Changed),
     Arity = length(Attributes) + 1,
     lists:all(fun(Pos) -> Pos =< Arity end, Indexed) orelse mnemon:abort({bad_type, Tab, {index, Indexed}}),
-    New = maps:merge(Def, Changed#{arity => Arity, names => mnemon_names:replaced(Tab, Attributes)}),
+    New = maps:merge(Def, Changed#{arity => Arity, names => mnemon_names:replaced(Tab, Attributes),
+                                   transformations => maps:get(transformations, Def, 0) + 1}),
     Names = lists:map(fun mnemon_names:attribute/1, Attributes),
     Begin = fun(Id) -> {transform_begin, Wire, Id, Names, {Annotation, mnemon_table:annotation(New)}} end,
     Respond = fun(Records, Acc) ->

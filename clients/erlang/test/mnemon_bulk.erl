@@ -12,7 +12,7 @@
 tests(_Apps, _Members) ->
     [{large_transaction, fun fill/0}, {partial_reads, fun partial_reads/0}, {join, fun join/0},
      {clause_per_key, fun clause_per_key/0}, {full_mailbox, fun full_mailbox/0}, {missed_key, fun missed_key/0},
-     {transformation_under_writes, fun transformation/0}, {purge, fun purge/0}].
+     {transformation_under_writes, fun transformation/0}, {purge, fun purge/0}, {large_records, fun large_records/0}].
 
 fill() ->
     {atomic, ok} = mnemon:create_table(big, []),
@@ -75,6 +75,13 @@ purge() ->
     Delete = fun(Record, Count) -> ok = mnemon:delete_object(Record), Count + 1 end,
     {atomic, ?ROWS} = mnemon:transaction(fun() -> mnemon:foldl(Delete, 0, big, write) end),
     0 = mnemon:table_info(big, size).
+
+%% The records exceed the size of one commit, and of one reply.
+large_records() ->
+    Items = [{wide, Key, binary:copy(<<0>>, 1 bsl 20)} || Key <- lists:seq(1, 66)],
+    ok = mnemon_restore:load([{wide, clear_tables, [{ram_copies, [node()]}], Items}]),
+    66 = mnemon:async_dirty(fun() -> mnemon:foldl(fun(_, Count) -> Count + 1 end, 0, wide) end),
+    {atomic, ok} = mnemon:delete_table(wide).
 
 received(Fun) -> difference(Fun, fun() -> element(2, element(1, statistics(io))) end).
 sent(Fun) -> difference(Fun, fun() -> element(2, element(2, statistics(io))) end).

@@ -68,7 +68,9 @@ local_content(Db, [A, B, C]) ->
     [ok = On(Node, dirty_write, [{own_rows, key, Node}]) || Node <- [A, B]],
     {atomic, ok} = Db:add_table_index(own_rows, val),
     Read = fun() -> [On(Node, dirty_index_read, [own_rows, Node, val]) || Node <- [A, B]] end,
-    [Read(), On(C, dirty_read, [own_rows, key]), Db:clear_table(own_rows), Read(), Db:del_table_copy(own_rows, B),
+    [Read(), On(C, dirty_read, [own_rows, key]), Db:move_table_copy(own_rows, A, C), Read(),
+     Db:transform_table(own_rows, fun(Record) -> Record end, [key, val]), Read(),
+     Db:clear_table(own_rows), Read(), Db:del_table_copy(own_rows, B),
      Db:add_table_copy(own_rows, B, ram_copies), Read(), Db:delete_table(own_rows)].
 
 %% The first member has the replica for this node's copy.

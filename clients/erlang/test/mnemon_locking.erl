@@ -7,7 +7,8 @@
 tests(Apps, _Members) ->
     [{atomic, ok} = Db:create_table(Tab, [{ram_copies, Apps}]) || Db <- [mnesia, mnemon], Tab <- [seat, door]],
     Compared = [{limit_under_a_lock, fun limit/2}, {exclusion, fun exclusion/2}, {deadlock, fun deadlock/2}],
-    [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Apps), Run(mnemon, Apps)) end} || {Name, Run} <- Compared].
+    [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Apps), Run(mnemon, Apps)) end} || {Name, Run} <- Compared] ++
+        [{read_under_a_lost_lock, fun() -> lost_lock(Apps) end}].
 
 limit(Db, Apps) ->
     Take = fun(Seat) ->
@@ -48,6 +49,21 @@ deadlock(Db, [A, _, _] = Apps) ->
     Younger ! {continue, YoungerStep},
     Outcomes = [receive {'DOWN', Monitor, _, _, Outcome} -> Outcome end || {_, Monitor, _} <- Both],
     {Outcomes, counters:get(Runs, 1), counters:get(Runs, 2) > 1}.
+
+%% A transaction whose lock another one has taken over releases its other locks, and starts again.
+lost_lock([A, B, _] = Apps) ->
+    Lose = fun() ->
+        mnemon:write_lock_table(door),
+        #{owner := Owner, locks := Locks} = mnemon_locks:context(),
+        put(is_lost, true) =:= true orelse mnemon_rpc:call(read, {unlock, Owner, Locks})
+    end,
+    First = hold(mnemon, A, Lose),
+    Monitor = monitor(process, First),
+    Second = hold(mnemon, B, fun() -> mnemon:write_lock_table(door) end),
+    First ! {continue, fun() -> mnemon:read(door, absent) end},
+    await_waiter(mnemon, A, Apps),
+    exit(Second, kill),
+    {atomic, []} = receive {'DOWN', Monitor, _, _, Outcome} -> Outcome end.
 
 %% Starts a transaction that runs Step, and waits for its next step during its first attempt.
 hold(Db, Node, Step) ->

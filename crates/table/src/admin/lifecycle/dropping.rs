@@ -37,8 +37,12 @@ impl Admin {
             try_join_all(probes).await.map_err(TableError::before_switch)?;
             self.request_cancellation(name).await.map_err(TableError::before_switch)?;
             let fence = self.fence(name, random_number(), FencePurpose::Discard).await?;
-            if annotation.is_some() && self.directory().placeholder_named(name) != Some(placeholder) {
-                return Err(TableError::Conflict);
+            if annotation.is_some() {
+                self.refresh_schema(name).await;
+                if self.directory().placeholder_named(name) != Some(placeholder) {
+                    return Err(TableError::Conflict);
+                }
+                super::check_annotation(&table, annotation)?;
             }
             fence.drop_table().await?;
         }
