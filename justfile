@@ -92,6 +92,10 @@ doc:
     cargo doc --workspace --exclude mnemon-cli --no-deps
     cargo doc -p mnemon --no-deps --open
 
+# Builds the manual as a book, in target/manual/book (needs micromamba or mdbook).
+manual:
+    bash .ci/run manual
+
 # A node from this source: `just run --resp 127.0.0.1:7070`.
 run *ARGS:
     cargo run --release -p mnemon-cli -- serve {{ ARGS }}
