@@ -12,6 +12,8 @@
 
 -define(KEYS_PER_READ, 256).
 -define(RETRY_MS, 500).
+%% The pause between two polls, in which the events of a busy table collect.
+-define(COLLECT_MS, 5).
 
 -record(state, {
     definition :: mnemon_table:definition(),
@@ -141,6 +143,7 @@ poll(Server, Session, #{name := Tab} = Def) ->
     Keys = [element(2, hd(New ++ Old)) || {changed, _, Old, New} <- Events, New ++ Old =/= []],
     _ = [gen_server:cast(Server, reload) || lists:any(fun(Event) -> not is_record(Event, changed, 4) end, Events)],
     _ = Keys =:= [] orelse gen_server:call(Server, {refresh, Keys}, infinity),
+    timer:sleep(?COLLECT_MS),
     %% A transformation sends no events, but fetching the definition reveals it.
     _ = mnemon_table:lookup(Tab),
     poll(Server, Session, Def).

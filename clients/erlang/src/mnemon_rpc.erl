@@ -15,6 +15,8 @@
 %% Longer than a node waits for a quorum.
 -define(TIMEOUT_MS, 20000).
 -define(PROBE_MS, 1000).
+%% A remote monitor costs two more messages, so only a slow request gets one.
+-define(MONITOR_AFTER_MS, 20).
 
 -spec configured() -> [node(), ...].
 configured() ->
@@ -85,29 +87,38 @@ call_node(Node, Kind, Request, HasOthers) ->
     case lists:member(Node, nodes(connected)) orelse net_kernel:connect_node(Node) of
         true ->
             %% With a new reference, the compiler lets `receive' skip the older messages in the mailbox.
-            Ref = monitor(process, {mnemon, Node}, [{alias, demonitor}]),
+            Ref = alias([reply]),
             _ = erlang:send({mnemon, Node}, {'$gen_call', {self(), [alias | Ref]}, Request}, [noconnect]),
-            await(Ref, {Node, Kind, HasOthers}, deadline());
+            receive
+                {[alias | Ref], Reply} -> Reply
+            after ?MONITOR_AFTER_MS ->
+                Monitor = monitor(process, {mnemon, Node}, [{tag, Ref}]),
+                await(Ref, Monitor, {Node, Kind, HasOthers}, deadline())
+            end;
         _ ->
             lost(Node, read)
     end.
 
-await(Ref, {Node, Kind, _} = Call, Deadline) ->
+await(Ref, Monitor, {Node, Kind, _} = Call, Deadline) ->
     receive
         {[alias | Ref], Reply} ->
-            demonitor(Ref, [flush]),
+            demonitor(Monitor, [flush]),
             Reply;
-        {'DOWN', Ref, _, _, _} ->
-            lost(Node, Kind)
+        {Ref, _, process, _, _} ->
+            give_up(Ref, Node, Kind)
     after ?PROBE_MS ->
         case next_deadline(Call, Deadline) of
             none ->
-                demonitor(Ref, [flush]),
-                receive {[alias | Ref], Late} -> Late after 0 -> lost(Node, Kind) end;
+                demonitor(Monitor, [flush]),
+                give_up(Ref, Node, Kind);
             Next ->
-                await(Ref, Call, Next)
+                await(Ref, Monitor, Call, Next)
         end
     end.
+
+give_up(Ref, Node, Kind) ->
+    unalias(Ref),
+    receive {[alias | Ref], Late} -> Late after 0 -> lost(Node, Kind) end.
 
 %% Probes distinguish a slow request from a frozen node. A schema change may take any time.
 next_deadline({Node, Kind, HasOthers}, Deadline) ->
