@@ -101,6 +101,7 @@ schema_changes({Tab, Operation, Listed, Items}) ->
     Options = lists:foldl(fun proplists:delete/2, Listed, [name, cookie, version, access_mode, snmp]),
     Protection = [{Tab, Change} || {access_mode, read_only} = Change <- Listed],
     Current = try mnemon_table:fetch(Tab) catch exit:{aborted, {no_exists, _}} -> none end,
+    Current =/= none andalso maps:get(protected, Current, false) andalso mnemon:abort({protected, Tab}),
     case Current =/= none andalso (Operation =/= recreate_tables orelse has_options(Current, Options)) of
         true ->
             check_items(Items, map_get(arity, Current)),

@@ -30,6 +30,29 @@ impl Severity {
 pub struct Alarms {
     /// The active alarms. Empty if the node is healthy.
     pub alarms: Vec<Alarm>,
+    /// The summary of those alarms that unreachable nodes have caused, if there are several.
+    #[serde(default)]
+    pub incident: Option<Incident>,
+}
+
+/// Several alarms with one cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Incident {
+    /// The highest severity of its alarms.
+    pub severity: Severity,
+    /// The cause and its effect.
+    pub text: String,
+    /// How long it has lasted, if known.
+    pub since_s: Option<u64>,
+    /// The tables that are unavailable.
+    pub tables: Vec<String>,
+    /// What to do.
+    pub next_step: String,
+    /// The commands that start the stopped nodes.
+    pub commands: Vec<String>,
+    /// The positions of its alarms in the list of active alarms.
+    pub alarms: Vec<usize>,
 }
 
 /// A persistent problem.

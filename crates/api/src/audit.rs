@@ -23,7 +23,7 @@ pub struct Audit {
     pub entries: Vec<AuditEntry>,
 }
 
-/// A change that was made over HTTP.
+/// A change that a user or the embedding program has made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditEntry {
@@ -34,7 +34,7 @@ pub struct AuditEntry {
     pub node: String,
     /// The calling user.
     pub user: String,
-    /// The client's IP address.
+    /// The client's IP address, or its Erlang node.
     pub address: String,
     /// The action: `restore daily`, `T.WRITE orders`, ….
     pub what: String,

@@ -11,6 +11,8 @@ use crate::MissingNode;
 pub struct Performance {
     /// The newest entries of all slow logs, newest first.
     pub slow: Vec<SlowOperation>,
+    /// The slow queries by shape, with the highest total duration first.
+    pub slow_queries: Vec<SlowQuery>,
     /// The keys with the most commands in the last 30 to 60 seconds, estimated from samples.
     pub hot_keys: Vec<KeyAmount>,
     /// The keys with the most transaction conflicts in that time.
@@ -45,6 +47,26 @@ pub struct SlowOperation {
     pub network_us: u64,
     /// The wait for the receiving node's disk.
     pub disk_us: u64,
+}
+
+/// The slow queries on one table that differ only in their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SlowQuery {
+    /// The table.
+    pub table: String,
+    /// The condition and sort order, with `?` for each value.
+    pub shape: String,
+    /// How the last one found its records, such as `full scan` or `index age`.
+    pub plan: String,
+    /// Their number.
+    pub count: u64,
+    /// Their total duration.
+    pub total_us: u64,
+    /// The duration of the slowest.
+    pub longest_us: u64,
+    /// When the last one ended, in milliseconds since the epoch.
+    pub last_ms: u64,
 }
 
 /// A key with a measurement.

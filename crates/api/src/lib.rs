@@ -18,7 +18,7 @@ mod records;
 mod role;
 mod rolling_restart;
 
-pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms, Severity};
+pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms, Incident, Severity};
 pub use audit::{Audit, AuditEntry, Session};
 pub use backup::{Backup, BackupList, BackupStatus, Imported, NewBackup, Restore, Uploaded};
 pub use change::{Cancelled, Change, Changes};
@@ -27,7 +27,7 @@ pub use cluster::{
     Replica, ReplicaSet,
 };
 pub use diagnostics::{
-    BigKeys, ChangedNodes, Crash, Crashes, KeyAmount, LogLevel, Performance, SlowOperation, Trace,
+    BigKeys, ChangedNodes, Crash, Crashes, KeyAmount, LogLevel, Performance, SlowOperation, SlowQuery, Trace,
     TraceEvent, TraceRequest,
 };
 pub use error_code::ErrorCode;
@@ -191,6 +191,9 @@ pub struct Table {
     /// Whether the table is eventually consistent: each copy accepts writes without a leader.
     #[serde(default)]
     pub eventual: bool,
+    /// Whether it refuses to be dropped, cleared or restored.
+    #[serde(default)]
+    pub protected: bool,
     /// The default time to live of a row.
     pub ttl_ms: Option<u64>,
     /// The maximum number of rows.

@@ -68,7 +68,7 @@ impl FromStr for RoleSpec {
     fn from_str(text: &str) -> Result<Self, String> {
         let named = text.split_once('=').filter(|(user, _)| !user.is_empty());
         let found = named.and_then(|(user, name)| {
-            let role = Role::ALL.into_iter().find(|role| role.as_str() == name)?;
+            let role = Role::ALL.into_iter().find(|role| role.as_str().eq_ignore_ascii_case(name))?;
             Some(Self { user: user.to_owned(), role })
         });
         found.ok_or_else(|| {

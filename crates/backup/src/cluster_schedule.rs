@@ -80,8 +80,12 @@ impl Backups {
         if let Some(age_ms) = nodes.iter().filter_map(|(_, status)| status.complete_age_ms).min() {
             self.recorder.observed(now_ms.saturating_sub(age_ms), monotonic_ms.saturating_sub(age_ms));
         }
-        let age =
+        let mut age =
             nodes.iter().filter_map(|(_, status)| status.newest_age_ms).min().map(Duration::from_millis);
+        if age.is_none_or(|age| age >= every) {
+            let copied_ms = self.newest_offsite_ms(Scope::Cluster).await;
+            age = copied_ms.map(|at_ms| Duration::from_millis(now_ms.saturating_sub(at_ms)));
+        }
         let goes_first = |(name, status): &(String, ScheduleStatus)| {
             status.duty == Duty::Running || status.duty == Duty::Ready && *name < self.node
         };

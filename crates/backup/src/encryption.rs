@@ -9,6 +9,7 @@ use aead_stream::{NewStream, StreamBE32, StreamPrimitive};
 use chacha20poly1305::XChaCha20Poly1305;
 
 use crate::error::BackupError;
+use crate::format;
 use crate::key::{BackupKey, KeyBytes};
 use crate::reader::corrupt;
 
@@ -19,10 +20,21 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The size of a full chunk with its authentication tag.
 const SEALED_BYTES: usize = CHUNK_BYTES + 16;
 
+const DAMAGED: &str = "an encrypted chunk was changed or cut off";
+
 type Stream = StreamBE32<XChaCha20Poly1305>;
 
 fn stream(key: &KeyBytes, nonce: [u8; NONCE_BYTES]) -> Stream {
     Stream::new(&(*key).into(), &nonce.into())
+}
+
+/// Whether a first chunk that is not authentic was encrypted with this key, judging by the known start of a backup.
+fn has_sealed(stream: &Stream, chunk: &[u8]) -> bool {
+    [false, true].into_iter().any(|is_last| {
+        let mut start = format::MAGIC.to_vec();
+        stream.encrypt_in_place(0, is_last, MAGIC, &mut start).is_ok()
+            && chunk.starts_with(&start[..format::MAGIC.len()])
+    })
 }
 
 /// A writer that encrypts if it has a key, and otherwise passes the bytes on.
@@ -95,9 +107,13 @@ impl<R: Read> Decrypting<R> {
             Self { name: name.to_owned(), input, stream: None, chunk: Cursor::new(header), position: 0 };
         let Some(nonce) = nonce else { return Ok(reader) };
         let first = read_up_to(&mut reader.input, SEALED_BYTES).map_err(BackupError::io("read", name))?;
-        let mut keys = key.into_iter().flat_map(BackupKey::all);
-        if keys.any(|key| reader.open_chunk(stream(key, nonce), first.clone())) {
+        let keys = || key.into_iter().flat_map(BackupKey::all);
+        if keys().any(|key| reader.open_chunk(stream(key, nonce), first.clone())) {
             Ok(reader)
+        } else if first.len() < format::MAGIC.len()
+            || keys().any(|key| has_sealed(&stream(key, nonce), &first))
+        {
+            Err(corrupt(name, None, HEADER_BYTES as u64, DAMAGED))
         } else {
             Err(BackupError::Encrypted(reader.name))
         }
@@ -124,12 +140,7 @@ impl<R: Read> Read for Decrypting<R> {
             let chunk = read_up_to(&mut self.input, SEALED_BYTES)?;
             if !self.stream.take().is_some_and(|stream| self.open_chunk(stream, chunk)) {
                 let offset = HEADER_BYTES as u64 + u64::from(self.position) * SEALED_BYTES as u64;
-                return Err(io::Error::other(corrupt(
-                    &self.name,
-                    None,
-                    offset,
-                    "an encrypted chunk was changed or cut off",
-                )));
+                return Err(io::Error::other(corrupt(&self.name, None, offset, DAMAGED)));
             }
         }
         self.chunk.read(buffer)
@@ -174,6 +185,15 @@ mod tests {
             assert_eq!(decrypt(&plain, &["1"]).as_ref(), Ok(&plain));
         }
         assert_ne!(encrypt(b"same"), encrypt(b"same"));
+    }
+
+    #[test]
+    fn a_backup_that_is_cut_off_in_its_first_chunk_is_not_blamed_on_the_key() {
+        for length in [100, 2 * CHUNK_BYTES] {
+            let file = encrypt(&[&format::MAGIC[..], &vec![7; length]].concat());
+            assert_eq!(decrypt(&file[..80], &["2", "1"]), Err("CORRUPT"));
+            assert_eq!(decrypt(&file[..80], &["2"]), Err("ENCRYPTED"));
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::coverage::Scope;
 use crate::error::BackupError;
-use crate::restore::RestorePlan;
+use crate::restore::{Renaming, RestorePlan};
 use crate::service::Backups;
 
 /// The maximum number of jobs in the list.
@@ -49,6 +49,8 @@ pub enum Task {
     Preview(String, RestorePlan),
     /// Completes the upload of the named backup with [`Backups::finish_upload`].
     FinishUpload(String),
+    /// Restores one table of the named backup with [`Backups::restore_as`].
+    RestoreAs(String, Renaming),
 }
 
 /// The state of a job.
@@ -165,8 +167,10 @@ impl Backups {
     /// # Errors
     /// `Busy` if too many jobs are running.
     pub fn start(self: &Arc<Self>, task: Task) -> Result<Job, BackupError> {
-        let has_progress =
-            matches!(task, Task::Create { .. } | Task::CreateCluster { .. } | Task::Restore(..));
+        let has_progress = matches!(
+            task,
+            Task::Create { .. } | Task::CreateCluster { .. } | Task::Restore(..) | Task::RestoreAs(..)
+        );
         let job = self.jobs().begin(task.what(), has_progress.then(JobProgress::default))?;
         let (own, id) = (self.clone(), job.id);
         self.runtime().spawn(async move {
@@ -211,6 +215,7 @@ impl Backups {
             Task::FinishUpload(name) => self.finish_upload(&name).await.map(as_json),
             Task::Verify(name) => self.verify(&name).await.map(as_json),
             Task::Restore(name, plan) => self.restore(&name, plan).await.map(as_json),
+            Task::RestoreAs(name, renaming) => self.restore_as(&name, renaming).await.map(as_json),
             Task::RestoreAtNextStart(name, plan) => {
                 self.restore_at_next_start(&name, plan).await.map(|()| as_json(true))
             }
@@ -221,6 +226,9 @@ impl Backups {
 impl Task {
     fn what(&self) -> String {
         match self {
+            Self::RestoreAs(backup, Renaming { table, name }) => {
+                format!("restore {table} of {backup} as {name}")
+            }
             Self::Create { name, .. } | Self::CreateCluster { name, .. } => {
                 name.as_ref().map_or_else(|| "backup".to_owned(), |name| format!("backup {name}"))
             }

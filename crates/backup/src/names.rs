@@ -27,6 +27,17 @@ pub(crate) fn is_scheduled(node: &str, name: &str) -> bool {
     name.strip_suffix(PARTIAL).unwrap_or(name).strip_prefix(&scheduled_prefix(node)).is_some_and(is_time)
 }
 
+/// The time in the name of a scheduled backup of the node.
+pub(crate) fn scheduled_ms(node: &str, name: &str) -> Option<u64> {
+    let time = name.strip_prefix(&scheduled_prefix(node)).filter(|_| is_scheduled(node, name))?;
+    let part = |start: usize, digits: usize| time.get(start..start + digits)?.parse::<u64>().ok();
+    let (year, month) = (part(0, 4)?, usize::try_from(part(4, 2)?).ok()?);
+    let earlier_years = (1970..year).flat_map(month_days);
+    let earlier_months = month_days(year).into_iter().take(month.checked_sub(1)?);
+    let days = earlier_years.chain(earlier_months).sum::<u64>() + part(6, 2)?.checked_sub(1)?;
+    Some(days * DAY_MS + (part(9, 2)? * 3_600 + part(11, 2)? * 60 + part(13, 2)?) * 1_000 + part(16, 3)?)
+}
+
 /// Whether the name marks a scheduled backup from which some tables are missing.
 pub(crate) fn is_partial(name: &str) -> bool {
     name.starts_with(SCHEDULED) && name.ends_with(PARTIAL)
@@ -83,22 +94,20 @@ fn parts(ms: u64) -> [u64; 6] {
 
 /// Year, month and day of a day counted from the epoch, in the Gregorian calendar.
 fn date(day: u64) -> (u64, u64, u64) {
-    let is_leap = |year: u64| year.is_multiple_of(4) && !year.is_multiple_of(100) || year.is_multiple_of(400);
     // Skip whole 400-year cycles, so that the loop below is short for any input.
     const CYCLE_DAYS: u64 = 146_097;
     let mut year = 1970 + day / CYCLE_DAYS * 400;
     let mut rest = day % CYCLE_DAYS;
     loop {
-        let days = if is_leap(year) { 366 } else { 365 };
+        let days: u64 = month_days(year).iter().sum();
         if rest < days {
             break;
         }
         rest -= days;
         year += 1;
     }
-    let february = if is_leap(year) { 29 } else { 28 };
     let mut month = 1;
-    for days in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30] {
+    for days in month_days(year) {
         if rest < days {
             break;
         }
@@ -106,6 +115,11 @@ fn date(day: u64) -> (u64, u64, u64) {
         month += 1;
     }
     (year, month, rest + 1)
+}
+
+fn month_days(year: u64) -> [u64; 12] {
+    let is_leap = year.is_multiple_of(4) && !year.is_multiple_of(100) || year.is_multiple_of(400);
+    [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
 }
 
 #[cfg(test)]
@@ -120,6 +134,14 @@ mod tests {
         assert_eq!(time_text(1_795_250_575_123), "20261121-084255-123");
         assert_eq!(time_text(4_107_542_400_000), "21000301-000000-000");
         assert_eq!(time_text(1_735_689_599_000).len(), TIME_LEN);
+    }
+
+    #[test]
+    fn the_name_of_a_scheduled_backup_gives_its_time() {
+        for ms in [0, 951_782_399_999, 951_782_400_000, 1_735_689_599_000, 4_107_542_400_000] {
+            assert_eq!(scheduled_ms("n1", &(scheduled("n1", ms) + PARTIAL)), Some(ms));
+        }
+        assert_eq!(scheduled_ms("n1", &scheduled("n2", 5)), None);
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, WriteMultipart};
 use tokio_rustls::rustls::crypto::ring;
 
 use crate::backup_directory::SUFFIX;
@@ -14,11 +14,15 @@ use crate::listing::BackupInfo;
 /// The size of one request. S3 allows 10,000 parts, so a backup can have 156 GiB.
 const PART_BYTES: usize = 16 << 20;
 const CONCURRENT_PARTS: usize = 2;
+/// The timeout of a request for one part. At 1 Mbit/s, the concurrent parts take 270 seconds.
+const PART_TIMEOUT: &str = "15m";
 
 /// A location in S3-compatible storage.
 pub struct Offsite {
     url: String,
     store: AmazonS3,
+    /// The same store with a longer timeout.
+    transfers: AmazonS3,
     prefix: Path,
 }
 
@@ -39,9 +43,18 @@ impl Offsite {
             .filter(|(bucket, _)| is_bucket(bucket))
             .ok_or_else(|| invalid(&"expected s3://BUCKET/PREFIX"))?;
         drop(ring::default_provider().install_default());
-        let store =
-            AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(|cause| invalid(&cause))?;
-        Ok(Self { url: url.to_owned(), store, prefix: Path::parse(prefix).map_err(|cause| invalid(&cause))? })
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+        let timeout = std::env::var("AWS_TIMEOUT").unwrap_or_else(|_| PART_TIMEOUT.to_owned());
+        let patient =
+            builder.clone().with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout);
+        let store = builder.build().map_err(|cause| invalid(&cause))?;
+        let transfers = patient.build().map_err(|cause| invalid(&cause))?;
+        Ok(Self {
+            url: url.to_owned(),
+            store,
+            transfers,
+            prefix: Path::parse(prefix).map_err(|cause| invalid(&cause))?,
+        })
     }
 
     /// Uploads a file. `read` returns the bytes at an offset, and none at the end.
@@ -49,7 +62,7 @@ impl Offsite {
     where
         F: Future<Output = Result<Vec<u8>, BackupError>>,
     {
-        let upload = self.store.put_multipart(&self.path(name)).await.map_err(self.failed())?;
+        let upload = self.transfers.put_multipart(&self.path(name)).await.map_err(self.failed())?;
         let (mut parts, mut offset) = (WriteMultipart::new_with_chunk_size(upload, PART_BYTES), 0);
         loop {
             let ready = parts.wait_for_capacity(CONCURRENT_PARTS).await.map_err(self.failed());
@@ -77,7 +90,7 @@ impl Offsite {
             object => object.map_err(self.failed())?.size,
         };
         for start in (0..size).step_by(PART_BYTES) {
-            let part = self.store.get_range(&path, start..size.min(start + PART_BYTES as u64)).await;
+            let part = self.transfers.get_range(&path, start..size.min(start + PART_BYTES as u64)).await;
             out.write_all(&part.map_err(self.failed())?).map_err(BackupError::io("write", name))?;
         }
         Ok(())

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use crate::error::BackupError;
 use crate::jobs::{Job, JobState, Task, as_json};
+use crate::restore::count_rows;
 use crate::service::Backups;
 
 /// How long a request to all nodes waits for each, and how long one request waits for a job.
@@ -34,6 +35,7 @@ pub(crate) enum Request {
     Start(Task),
     AwaitJob(u64),
     Remove(String),
+    CountRows(String),
 }
 
 /// Another member of the cluster.
@@ -78,6 +80,11 @@ impl OtherNode {
         serde_json::from_value(self.exchange(request, &[]).await?.0).map_err(|cause| self.error(cause))
     }
 
+    /// The number of rows of one of the node's tables, if it replies.
+    pub(crate) async fn count_rows(&self, table: &str) -> Option<u64> {
+        timeout(WAIT, self.ask(&Request::CountRows(table.to_owned()))).await.ok()?.ok()?
+    }
+
     /// Runs a job on the node, and returns its result.
     pub(crate) async fn run<T: DeserializeOwned>(&self, task: Task) -> Result<T, BackupError> {
         let mut job: Job = self.ask(&Request::Start(task)).await?;
@@ -116,6 +123,7 @@ pub(crate) async fn serve(backups: Arc<Backups>, request: Vec<u8>) -> Option<Vec
         Request::Start(task) => backups.start(task).map(as_json),
         Request::AwaitJob(id) => Ok(as_json(backups.job_ended(id, WAIT).await)),
         Request::Remove(name) => backups.remove(&name).await.map(as_json),
+        Request::CountRows(table) => Ok(as_json(count_rows(backups.catalog(), &table).await)),
     };
     Some(encode(&reply.map_err(|cause| cause.to_string()), &contents))
 }

@@ -8,8 +8,10 @@
 mod checking;
 mod forwarding;
 mod homes;
+mod memory;
 mod plan;
 mod preview;
+mod renaming;
 
 use std::io::Read;
 
@@ -28,7 +30,8 @@ use homes::Homes;
 use plan::Partitions;
 pub use plan::{Mode, RestorePlan};
 pub use preview::PlannedTable;
-pub(crate) use preview::preview;
+pub(crate) use preview::{count_rows, preview};
+pub use renaming::Renaming;
 
 /// The result of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +103,17 @@ impl RestoreJournal for NoJournal {
 /// Like [`restore`], but reports each in-place restore to `notes` for crash recovery. `node` is this node's name.
 pub(crate) async fn restore_noting<R: Read + Send>(
     (catalog, node): (&Catalog, &str),
+    open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
+    plan: &RestorePlan,
+    progress: &Progress,
+    notes: &dyn RestoreJournal,
+) -> Result<Restored, BackupError> {
+    restore_into((catalog, None, node), open, plan, progress, notes).await
+}
+
+/// Without `homes`, the tables return to their nodes under their own names.
+async fn restore_into<R: Read + Send>(
+    (catalog, homes, node): (&Catalog, Option<Homes>, &str),
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
     progress: &Progress,
@@ -115,7 +129,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     };
     let names = reader.header().meta.tables.clone();
     let (plan, partitions) = &plan.resolve_partitions(catalog, &names)?;
-    for name in names {
+    for name in names.into_iter().filter(|_| homes.is_none()) {
         // Records are verified against the current schema, which other nodes may have changed.
         if plan.mode_of(&name) != Mode::Skip
             && !catalog.directory().is_lost(&name)
@@ -125,7 +139,10 @@ pub(crate) async fn restore_noting<R: Read + Send>(
             catalog.open(&name).await?;
         }
     }
-    let homes = &Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?;
+    let homes = &match homes {
+        Some(homes) => homes,
+        None => Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?,
+    };
     let epoch = catalog.schema_epoch();
     check(catalog, reader, (plan, homes), progress)?;
     progress.begin_second_pass();

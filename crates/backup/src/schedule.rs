@@ -9,8 +9,10 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::backup_directory::Listed;
 use crate::coverage::{Scope, node_of_label};
 use crate::error::BackupError;
+use crate::listing::BackupInfo;
 use crate::names;
-use crate::retention::{self, Contents};
+use crate::reader::Part;
+use crate::retention::{Retention, Stored};
 use crate::service::{Backups, offload};
 use crate::statistics::BackupReport;
 
@@ -28,16 +30,18 @@ pub struct Schedule {
 }
 
 impl Backups {
-    /// Takes scheduled backups until the future is dropped. The first is due when this node's newest backup
-    /// is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
+    /// Takes scheduled backups until the future is dropped. The first is due when this node's newest backup,
+    /// here or in the object store, is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
     /// before the next scheduled time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
         self.wait_for_cluster(schedule).await;
         let first = match self.newest_ms().await {
-            Ok(newest_ms) => newest_ms.map_or(Duration::ZERO, |newest_ms| {
-                let age_ms = self.catalog().now_ms().saturating_sub(newest_ms);
-                schedule.every.saturating_sub(Duration::from_millis(age_ms))
-            }),
+            Ok(newest_ms) => {
+                newest_ms.max(self.newest_offsite_ms(Scope::Node).await).map_or(Duration::ZERO, |newest_ms| {
+                    let age_ms = self.catalog().now_ms().saturating_sub(newest_ms);
+                    schedule.every.saturating_sub(Duration::from_millis(age_ms))
+                })
+            }
             Err(cause) => {
                 tracing::error!(%cause, "cannot read the backup directory");
                 Duration::ZERO
@@ -89,10 +93,16 @@ impl Backups {
         let (series, here, now_ms) = (self.series(scope), self.describe().await?, self.catalog().now_ms());
         let limit = names::scheduled(&series, now_ms) + names::PARTIAL;
         let counts = |name: &&String| names::is_scheduled(&series, name) && **name <= limit;
-        let Some(newest) = here.iter().map(|backup| &backup.name).filter(counts).max() else { return Ok(()) };
+        let Some(last) = here.iter().filter(|backup| counts(&&backup.name)).max_by_key(|backup| &backup.name)
+        else {
+            return Ok(());
+        };
+        let newest = &last.name;
         let updated = async {
-            let copies: Vec<String> = offsite.list().await?.into_iter().map(|copy| copy.name).collect();
-            let update = retention::plan_offsite(&series, newest, &copies, keep, self.catalog().now_ms());
+            let stored =
+                |of: &BackupInfo| Stored { name: of.name.clone(), bytes: of.bytes, tables: Vec::new() };
+            let copies = Vec::from_iter(offsite.list().await?.iter().map(stored));
+            let update = self.retention(&series, keep).await?.plan_offsite(&stored(last), &copies);
             if update.uploads {
                 offsite.put(newest, |offset| self.read_chunk(newest, offset)).await?;
             }
@@ -126,22 +136,19 @@ impl Backups {
         keep: usize,
     ) -> Result<Vec<String>, BackupError> {
         let own = self.clone();
-        let obsolete = offload(self.runtime(), async move || {
-            let backup_directory = own.backup_directory()?;
-            let now_ms = own.catalog().now_ms();
+        let backups = offload(self.runtime(), async move || {
             let contents = |listed: Listed| {
                 let mut tables = listed.header.map(|header| header.meta.tables).unwrap_or_default();
                 tables.retain(|name| {
                     node_of_label(name).is_some()
                         || !matches!(own.catalog().get(name), Err(TableError::NoTable(_)))
                 });
-                (listed.name, tables)
+                Stored { name: listed.name, bytes: listed.bytes, tables }
             };
-            let backups: Vec<Contents> = backup_directory.list()?.into_iter().map(contents).collect();
-            Ok(retention::backups_to_remove(&series, &backups, keep, now_ms))
+            Ok(Vec::from_iter(own.backup_directory()?.list()?.into_iter().map(contents)))
         });
-        let mut gone = Vec::new();
-        for name in obsolete.await? {
+        let (backups, mut gone) = (backups.await?, Vec::new());
+        for name in self.retention(&series, keep).await?.obsolete(&backups) {
             match self.remove_unused(&name).await {
                 Ok(()) => gone.push(name),
                 // A restore may need it. The next backup removes it.
@@ -152,6 +159,35 @@ impl Backups {
             }
         }
         Ok(gone)
+    }
+
+    async fn retention<'s>(
+        self: &Arc<Self>,
+        series: &'s str,
+        keep: usize,
+    ) -> Result<Retention<'s>, BackupError> {
+        let (own, own_series, now_ms) = (self.clone(), series.to_owned(), self.catalog().now_ms());
+        let is_newest_empty = offload(self.runtime(), async move || {
+            let (directory, is_past) = (own.backup_directory()?, |at_ms| at_ms <= now_ms);
+            let mut past = directory.names()?;
+            past.retain(|name| names::scheduled_ms(&own_series, name).is_some_and(is_past));
+            let Some(Ok(mut newest)) = past.iter().max().map(|name| directory.read(name)) else {
+                return Ok(true);
+            };
+            Ok(!std::iter::from_fn(|| newest.next_part().ok()?).any(|part| matches!(part, Part::Rows(_))))
+        });
+        let keep_for_ms = u64::try_from(self.options.keep_for.as_millis()).unwrap_or(u64::MAX);
+        Ok(Retention { series, keep, keep_for_ms, now_ms, is_newest_empty: is_newest_empty.await? })
+    }
+
+    /// The time of the newest complete scheduled backup in the object store, which a replaced node no longer has.
+    pub(crate) async fn newest_offsite_ms(&self, scope: Scope) -> Option<u64> {
+        let (series, now_ms) = (self.series(scope), self.catalog().now_ms());
+        let copies = self.describe_offsite().await.ok()?.into_iter().filter(|copy| !copy.partial);
+        let times = copies.filter_map(|copy| names::scheduled_ms(&series, &copy.name));
+        let newest_ms = times.filter(|at_ms| *at_ms <= now_ms).max()?;
+        self.recorder.observed(newest_ms, self.catalog().monotonic_ms().saturating_sub(now_ms - newest_ms));
+        Some(newest_ms)
     }
 
     /// Takes a scheduled backup of all tables. An incomplete one is named `…-partial` and counts as failed.

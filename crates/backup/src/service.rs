@@ -50,6 +50,8 @@ pub struct BackupOptions {
     pub key: Option<BackupKey>,
     /// Receives a copy of each scheduled backup.
     pub offsite: Option<Offsite>,
+    /// Scheduled backups that are younger than this are never removed.
+    pub keep_for: Duration,
 }
 
 /// The backups of one node.

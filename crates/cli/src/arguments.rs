@@ -149,11 +149,13 @@ pub(crate) struct Settings {
     pub(crate) backups: BackupFlags,
 
     /// Warning and critical thresholds of an alarm, such as queue=5000:20000, or queue=off; may be repeated.
-    #[arg(long, env = "MNEMON_ALARM", value_name = "NAME=WARNING:CRITICAL", value_delimiter = ',', action = clap::ArgAction::Append)]
+    #[arg(long, env = "MNEMON_ALARM", value_name = "NAME=WARNING:CRITICAL", value_delimiter = ',',
+          value_parser = crate::values::in_any_case::<AlarmLimit>, action = clap::ArgAction::Append)]
     pub(crate) alarm: Vec<AlarmLimit>,
 
     /// Action when this node raises an alarm: backup, hand-over or rebalance, such as slow_syncs=hand-over; may be repeated.
-    #[arg(long, env = "MNEMON_ON_ALARM", value_name = "ALARM=ACTION", value_delimiter = ',', action = clap::ArgAction::Append)]
+    #[arg(long, env = "MNEMON_ON_ALARM", value_name = "ALARM=ACTION", value_delimiter = ',',
+          value_parser = crate::values::in_any_case::<AlarmRule>, action = clap::ArgAction::Append)]
     pub(crate) on_alarm: Vec<AlarmRule>,
 
     /// URL that receives a JSON POST whenever this node raises or clears an alarm.
@@ -177,7 +179,7 @@ pub(crate) struct Settings {
     pub(crate) unprotected: bool,
 
     /// Seconds to keep serving clients after SIGTERM, while /readyz reports not ready.
-    #[arg(long, env = "MNEMON_STOP_DELAY", value_name = "SECONDS", default_value = "0", value_parser = clap::value_parser!(u64).range(..=3_600))]
+    #[arg(long, env = "MNEMON_STOP_DELAY", value_name = "SECONDS", default_value = "0", value_parser = crate::values::seconds(..=3_600))]
     pub(crate) stop_delay: u64,
 
     /// Log level: error, warn, info, debug or trace, optionally per module [default: RUST_LOG, or info].
@@ -257,7 +259,7 @@ pub(crate) fn program() -> clap::Command {
         let valued = |arg: clap::Arg| {
             let has_value = arg.get_action().takes_values();
             let is_switch = matches!(arg.get_action(), clap::ArgAction::SetTrue) && arg.get_env().is_some();
-            let arg = arg.allow_negative_numbers(has_value);
+            let arg = arg.allow_negative_numbers(has_value).ignore_case(has_value);
             if is_switch { arg.value_parser(clap::builder::BoolishValueParser::new()) } else { arg }
         };
         command.mut_args(valued).mut_args(crate::values::with_home_expansion).mut_subcommands(lenient)

@@ -41,7 +41,7 @@ pub(crate) struct Server {
     pub(crate) trust: Trust,
 
     /// Reply timeout in seconds.
-    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = crate::values::seconds(1..=86_400))]
     pub(crate) timeout: u64,
 }
 

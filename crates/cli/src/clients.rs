@@ -43,16 +43,16 @@ pub(crate) struct ClientSettings {
     pub(crate) resp_tls: Option<SocketAddr>,
 
     /// Seconds after which an idle client is disconnected; 0 disables the timeout [default: 0].
-    #[arg(long, env = "MNEMON_CLIENT_TIMEOUT", value_name = "SECONDS", value_parser = bound("timeout"))]
+    #[arg(long, env = "MNEMON_CLIENT_TIMEOUT", value_name = "SECONDS", value_parser = time_bound("timeout"))]
     client_timeout: Option<String>,
 
     /// Seconds after which a client that does not read its replies is disconnected; 0 disables the timeout
     /// [default: 60].
-    #[arg(long, env = "MNEMON_CLIENT_WRITE_TIMEOUT", value_name = "SECONDS", value_parser = bound("client-write-timeout"))]
+    #[arg(long, env = "MNEMON_CLIENT_WRITE_TIMEOUT", value_name = "SECONDS", value_parser = time_bound("client-write-timeout"))]
     client_write_timeout: Option<String>,
 
     /// Idle seconds before TCP keepalive probes are sent to a client; 0 disables them [default: 300].
-    #[arg(long, env = "MNEMON_TCP_KEEPALIVE", value_name = "SECONDS", value_parser = bound("tcp-keepalive"))]
+    #[arg(long, env = "MNEMON_TCP_KEEPALIVE", value_name = "SECONDS", value_parser = time_bound("tcp-keepalive"))]
     tcp_keepalive: Option<String>,
 
     /// Output buffer limits per client [default: normal 1gb 0 0 pubsub 32mb 8mb 60].
@@ -138,6 +138,11 @@ fn announced(text: &str) -> Result<(String, u16), String> {
 /// Validates the text of a limit. It is parsed again when the node is built.
 fn bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
     move |text| Bounds::default().set(name, text).map(|()| text.to_owned())
+}
+
+/// Like `bound`, for seconds that may have a unit.
+fn time_bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
+    move |text| bound(name)(&crate::values::seconds(..)(text)?.to_string())
 }
 
 /// Like `bound`, for an amount of memory. Its error includes an example.

@@ -52,7 +52,7 @@ pub(crate) struct ClusterFlags {
 
     /// Seconds that a request waits for a leader or a quorum before it fails.
     #[arg(long, env = "MNEMON_QUORUM_WAIT", value_name = "SECONDS", default_value = "5", requires = "cluster",
-          value_parser = clap::value_parser!(u64).range(1..=3_600))]
+          value_parser = crate::values::seconds(1..=3_600))]
     quorum_wait: u64,
 
     /// Failure zone of this node. Voting nodes and replicas are spread across zones.
@@ -65,6 +65,7 @@ pub(crate) struct ClusterFlags {
         env = "MNEMON_REPLACE_AFTER",
         value_name = "SECONDS",
         default_value = "600",
+        value_parser = crate::values::seconds(..),
         requires = "cluster"
     )]
     replace_after: u64,
@@ -113,6 +114,8 @@ pub(crate) struct ClusterFlags {
 
 /// Validates the value of `--discover`.
 fn discovery(text: &str) -> Result<String, String> {
+    let (kind, rest) = text.split_at(text.find(':').unwrap_or(text.len()));
+    let text = &(kind.to_ascii_lowercase() + rest);
     let named = text.strip_prefix("dns:").and_then(|name| name.rsplit_once(':'));
     match named {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::arguments::Settings;
 use crate::error::CliError;
 use crate::layers::Effective;
-use crate::output::{OutputFormat, print, table};
+use crate::output::{OutputFormat, note, print, table};
 use crate::{logging, serve};
 
 /// The options of `config`.
@@ -48,6 +48,7 @@ impl ConfigCommand {
 /// # Errors
 /// Any error that would prevent a node from starting with these settings.
 pub(crate) fn run(question: &ConfigCommand, settings: &[Effective]) -> Result<(), CliError> {
+    crate::variables::warnings().iter().for_each(|warning| note(&format!("warning: {warning}")));
     serve::builder(question.settings())?.check()?;
     logging::filter(question.settings().log.as_deref())?;
     match question {

@@ -24,8 +24,8 @@ mod tree;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTables, Disc, Nodes, Placement, Splits, Status,
-    Table, TableSummary, Tree,
+    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTableSummary, ClusterTables, Disc, Nodes,
+    Placement, Splits, Status, Table, Tree,
 };
 use serde::Serialize;
 
@@ -240,12 +240,12 @@ fn show<T: Serialize>(form: OutputFormat, value: &T, as_table: impl Fn(&T) -> St
 }
 
 /// The whole tables that the node serves, wherever their rows are.
-fn all_tables(target: &Target) -> Result<Vec<TableSummary>, CliError> {
+fn all_tables(target: &Target) -> Result<Vec<ClusterTableSummary>, CliError> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
         let page: ClusterTables =
             target.read(&format!("/api/v1/cluster/tables?after={}", percent_encode(&after)))?;
-        all.extend(page.tables.into_iter().filter(|found| !found.is_foreign).map(|found| found.summary));
+        all.extend(page.tables.into_iter().filter(|found| !found.is_foreign));
         match page.next {
             // Stop if the cursor does not advance, which would otherwise loop forever.
             Some(next) if next > after => after = next,
@@ -344,15 +344,18 @@ fn backup_fields(backups: &BackupStatus) -> Vec<(&'static str, String)> {
     pairs
 }
 
-fn list_tables(tables: &[TableSummary]) -> String {
-    let header = ["name", "kind", "rows", "bytes", "expiring", "expired", "evicted", "subscribers"];
-    let rows = tables.iter().map(|found| {
+fn list_tables(tables: &[ClusterTableSummary]) -> String {
+    let header =
+        ["name", "kind", "rows", "bytes", "expiring", "expired", "evicted", "subscribers", "placement"];
+    let rows = tables.iter().map(|ClusterTableSummary { summary: found, nodes, storage, layout, .. }| {
+        let placement = format!("{storage}, {layout} on {}", nodes.join(","));
         let counts =
             [found.rows, found.bytes, found.expiring, found.expired, found.evicted, found.subscribers];
         let counts = counts.iter().map(u64::to_string);
-        [found.name.clone(), found.kind.clone()].into_iter().chain(counts).collect()
+        [found.name.clone(), found.kind.clone()].into_iter().chain(counts).chain([placement]).collect()
     });
-    let damaged = tables.iter().filter_map(|found| Some((&found.name, found.damage.as_ref()?)));
+    let damaged =
+        tables.iter().filter_map(|found| Some((&found.summary.name, found.summary.damage.as_ref()?)));
     let damaged =
         damaged.map(|(name, cause)| crate::output::printable(&format!("DAMAGED {name}: {cause}")) + "\n");
     table(&header, rows) + &damaged.collect::<String>()

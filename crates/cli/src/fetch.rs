@@ -53,7 +53,7 @@ pub(crate) struct Fetch {
     repeat: u32,
 
     /// Response timeout in seconds.
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = crate::values::seconds(1..=86_400))]
     timeout: u64,
 
     /// A request header, such as "Accept-Language: de"; may be repeated.

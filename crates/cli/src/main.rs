@@ -37,6 +37,7 @@ mod systemd;
 mod trust;
 mod usage_errors;
 mod values;
+mod variables;
 mod webhook;
 
 use std::io::Write as _;

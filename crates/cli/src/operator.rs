@@ -37,7 +37,7 @@ pub(crate) struct Target {
     trust: Trust,
 
     /// Response timeout in seconds.
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = crate::values::seconds(1..=3600))]
     timeout: u64,
 }
 

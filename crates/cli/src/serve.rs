@@ -20,6 +20,7 @@ const BANNER_DELAY: Duration = Duration::from_millis(50);
 pub(crate) fn run(settings: Settings) -> Result<(), CliError> {
     let logs = LogBuffer::new();
     let relog = logging::start(settings.log.as_deref(), settings.log_format, &logs)?;
+    crate::variables::warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     // The node has its own threads for clients. This runtime only starts it, waits and stops it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(serve(settings, relog, logs));

@@ -1,7 +1,9 @@
 //! Parsers for flag values.
 
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::ops::{Bound, RangeBounds};
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::builder::{PathBufValueParser, TypedValueParser as _, ValueParser};
 use mnemon_node::{Bounds, Durability, Storage, parse_durability};
@@ -28,10 +30,38 @@ pub(crate) fn host_name(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn storage(text: &str) -> Result<Storage, String> {
-    match text.parse() {
+    match in_any_case(text) {
         Ok(storage @ (Storage::Ram | Storage::Disc)) => Ok(storage),
         _ => Err("the default storage must be ram or disc".to_owned()),
     }
+}
+
+/// Parses a value that consists of keywords, whatever their letter case.
+pub(crate) fn in_any_case<T: FromStr>(text: &str) -> Result<T, T::Err> {
+    text.to_ascii_lowercase().parse()
+}
+
+/// A parser for seconds in a range. It also accepts units, as in `90s`, `15m`, `24h`, `7d` and `1h30m`.
+pub(crate) fn seconds(range: impl RangeBounds<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    let least = if let Bound::Included(least) = range.start_bound() { *least } else { 0 };
+    let most = if let Bound::Included(most) = range.end_bound() { *most } else { u64::MAX };
+    move |text| match parse_seconds(text) {
+        Some(seconds) if (least..=most).contains(&seconds) => Ok(seconds),
+        Some(seconds) => Err(format!("{seconds} is not in {least}..={most} seconds")),
+        None => Err("expected a number of seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned()),
+    }
+}
+
+fn parse_seconds(text: &str) -> Option<u64> {
+    let text = text.to_ascii_lowercase().replace("min", "m");
+    let add = |total: u64, part: &str| {
+        let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
+        let (number, unit) =
+            units.iter().find_map(|(sign, unit)| Some((part.strip_suffix(*sign)?, *unit)))?;
+        total.checked_add(number.trim().parse::<u64>().ok()?.checked_mul(unit)?)
+    };
+    let mut parts = text.trim().split_inclusive(char::is_alphabetic).peekable();
+    text.trim().parse().ok().or_else(|| parts.peek().is_some().then(|| parts.try_fold(0, add))?)
 }
 
 /// Makes an argument expand `~/` if its value is a path.
@@ -75,7 +105,7 @@ pub(crate) fn nonzero_bytes(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn durability(text: &str) -> Result<Durability, String> {
-    parse_durability(text).map_err(|error| error.to_string())
+    parse_durability(&text.to_ascii_lowercase()).map_err(|error| error.to_string())
 }
 
 /// Adds an example value to the error message for an amount of memory.
@@ -94,6 +124,16 @@ pub(crate) fn listen_address(text: &str) -> Result<ListenAddress, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_may_have_units_in_any_case() {
+        for text in ["86400", "24h", "1D", "1440 min", "23H 59m 60s"] {
+            assert_eq!(seconds(..)(text), Ok(86_400), "{text}");
+        }
+        for text in ["", "h", "-1", "1.5h", "500ms", "1h30", "2h", "99999999999999999999d"] {
+            assert!(seconds(1..=3_600)(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn a_size_may_have_a_space_and_a_binary_unit() {

@@ -80,6 +80,8 @@ impl FormatLevel {
     pub const COMMIT_IDS: Self = Self(18);
     /// Adds the lock epoch of a table.
     pub const EXPLICIT_LOCKS: Self = Self(18);
+    /// Adds the protection of a table.
+    pub const PROTECTED_TABLES: Self = Self(18);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(18);

@@ -11,6 +11,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use mnemon_platform::files;
 use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, retry_on_intr};
 
@@ -41,12 +42,13 @@ impl FsDisc {
     /// `Locked` if this or another process has the directory open; `Io`.
     pub fn open(path: &Path) -> Result<Self, DiscError> {
         let shown = path.display().to_string();
-        fs::create_dir_all(path).map_err(DiscError::io("create the directory", &shown))?;
+        files::create_private_directory(path).map_err(DiscError::io("create the directory", &shown))?;
         let directory = File::open(path).map_err(DiscError::io("open the directory", &shown))?;
         let lock = OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
+            .mode(files::mode_for(&path.join(LOCK_NAME)))
             .open(path.join(LOCK_NAME))
             .map_err(DiscError::io("open", LOCK_NAME))?;
         match lock.try_lock() {
@@ -64,7 +66,7 @@ impl FsDisc {
     /// `Io`.
     pub fn open_shared(path: &Path) -> Result<Self, DiscError> {
         let shown = path.display().to_string();
-        fs::create_dir_all(path).map_err(DiscError::io("create the directory", &shown))?;
+        files::create_private_directory(path).map_err(DiscError::io("create the directory", &shown))?;
         let directory = File::open(path).map_err(DiscError::io("open the directory", &shown))?;
         Ok(Self { path: path.to_owned(), directory, lock: None })
     }
@@ -101,7 +103,13 @@ impl Disc for FsDisc {
         if len > 0 && self.free_bytes().is_some_and(|free| free < len) {
             return Err(Errno::NOSPC.into());
         }
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(files::mode_for(&path))
+            .open(&path)?;
         let made =
             reserve(&file, len).and_then(|()| sync_all(&file)).and_then(|()| sync_all(&self.directory));
         match made {

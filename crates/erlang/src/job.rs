@@ -135,13 +135,13 @@ impl Job {
     async fn perform(&self, service: &Service, outbox: &Outbox) -> Option<QueuedFrame> {
         match &self.wanted {
             RequestKind::Answer(name, caller) => {
-                let reply = service.answer(name, self.request()).await;
+                let reply = service.answer(&self.process, name, self.request()).await;
                 let caller = caller.as_ref()?;
                 let capacity = outbox.capacity(reply.bytes()).await;
                 Some((caller.answer(&service.own, reply.encode().as_bytes()), capacity))
             }
             RequestKind::Call(call) => {
-                let called = service.call(&call.module, &call.function, self.request()).await;
+                let called = service.call(&call.caller, &call.module, &call.function, self.request()).await;
                 let capacity = match &called {
                     CallResult::Returned(reply) => outbox.capacity(reply.bytes()).await,
                     CallResult::Raised(cause) => outbox.capacity(cause.len() + self.request().len()).await,

@@ -58,6 +58,7 @@ mod job;
 mod locks;
 mod monitors;
 mod node_name;
+mod observation;
 mod outbox;
 mod page;
 mod peer;

@@ -271,13 +271,7 @@ mod tests {
     async fn service() -> Arc<Service> {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
-        let tables = Tables {
-            catalog,
-            rights: Arc::new(Everything),
-            max_answer_bytes: 1 << 20,
-            attempts: Arc::default(),
-            subscriptions: Arc::default(),
-        };
+        let tables = Tables::new(catalog, Arc::new(Everything), 1 << 20);
         let identity = Identity::new("m@b".parse().unwrap(), Cookie::new("secret").unwrap()).unwrap();
         Arc::new(Service::new(identity, tables, Functions::default(), Limits::default()))
     }

@@ -32,6 +32,7 @@ pub(crate) enum Reason {
     Overflow,
     Overloaded,
     ReadOnly,
+    Protected,
     Refused,
     SnapshotExpired,
     TooLarge,
@@ -54,6 +55,7 @@ impl Reason {
             TableError::BadRecord { .. } | TableError::Term(_) => Self::BadRecord,
             TableError::BadQuery(_) => Self::BadQuery,
             TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => Self::ReadOnly,
+            TableError::Protected(_) => Self::Protected,
             TableError::NoIndex { .. } => Self::NoIndex,
             TableError::Unsupported { .. } => Self::Unsupported,
             TableError::TooLarge(_)
@@ -103,6 +105,7 @@ impl Reason {
             Self::Overflow => "overflow",
             Self::Overloaded => "overloaded",
             Self::ReadOnly => "read_only",
+            Self::Protected => "protected",
             Self::Refused => "refused",
             Self::SnapshotExpired => "snapshot_expired",
             Self::TooLarge => "too_large",

@@ -11,6 +11,11 @@ pub trait Rights: Send + Sync + 'static {
     /// Whether application functions that do not concern a table may be called.
     fn may_call(&self) -> bool;
 
+    /// The user under whom their changes are audited.
+    fn user(&self) -> &str {
+        "default"
+    }
+
     /// Whether there is memory for more records. If not, writes that add data are rejected. Defaults to
     /// `true`.
     fn has_memory(&self) -> bool {

@@ -137,6 +137,7 @@ impl Search {
         let wanted = self.limit.unwrap_or(MAX_RECORDS + 1);
         // A transaction may read even this node's replica through a session.
         let is_here = table.here().is_some() && !matches!(access, Access::Transaction(_));
+        let began = tokio::time::Instant::now();
         let mut objects = match self.find_by(table, access, is_here, wanted).await {
             // There may be too many candidates for one reply. An exact query receives them in pages.
             Err(TableError::SearchTooLarge(_) | TableError::Elsewhere(_)) if !is_here => {
@@ -144,6 +145,7 @@ impl Search {
             }
             found => found?,
         };
+        table.diagnostics().record_query(table, &self.query, began);
         objects.truncate(wanted);
         if table.kind() == Kind::OrderedSet {
             objects.sort_by(|a, b| mnemon_etf::compare(key(a), key(b)));

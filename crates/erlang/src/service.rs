@@ -12,6 +12,7 @@ use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::functions::Functions;
 use crate::handshake::Identity;
+use crate::observation::Request;
 use crate::permits::Permits;
 use crate::reason::Reason;
 use crate::reply::Reply;
@@ -70,9 +71,9 @@ impl Service {
     }
 
     /// Answers a request to a registered name.
-    pub(crate) async fn answer(&self, name: &Name, request: &[u8]) -> Reply {
+    pub(crate) async fn answer(&self, process: &[u8], name: &Name, request: &[u8]) -> Reply {
         if name.as_str() == REX {
-            return self.handle_rex_call(request).await;
+            return self.handle_rex_call(process, request).await;
         }
         let request = match Reader::new(request, self.limits).term() {
             Ok(request) => request,
@@ -82,14 +83,16 @@ impl Service {
             (NET_KERNEL, Ok(("is_auth", [_]))) => return Answer::atom("yes").into(),
             (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel on this node supports only is_auth")),
             (_, Err(refusal)) => Err(refusal),
-            (MNEMON, Ok((verb, args))) => self.tables.answer(None, verb, args).await,
-            (table, Ok((verb, args))) => self.tables.answer(Some(&Term::from(table)), verb, args).await,
+            (name, Ok((verb, args))) => {
+                let table = (name != MNEMON).then(|| Term::from(name));
+                Request { process, table: table.as_ref(), verb, args }.answer(&self.tables).await
+            }
         };
         answered.into()
     }
 
     /// Handles `{call, Module, Function, Arguments, GroupLeader}`, as sent by `rpc:block_call`.
-    async fn handle_rex_call(&self, request: &[u8]) -> Reply {
+    async fn handle_rex_call(&self, process: &[u8], request: &[u8]) -> Reply {
         let mut reader = Reader::new(request, self.limits);
         let mut opened = || {
             let arity = reader.tuple()?;
@@ -103,7 +106,7 @@ impl Service {
             Ok(opened) => opened,
             Err(cause) => return decode_error(&cause).into(),
         };
-        match self.call(&module, &function, arguments).await {
+        match self.call(process, &module, &function, arguments).await {
             CallResult::Returned(value) => value,
             CallResult::Raised(reason) => {
                 let mut exit = Vec::with_capacity(32 + reason.len());
@@ -120,13 +123,20 @@ impl Service {
     }
 
     /// Calls a function with an encoded list of arguments.
-    pub(crate) async fn call(&self, module: &Name, function: &Name, arguments: &[u8]) -> CallResult {
+    pub(crate) async fn call(
+        &self,
+        process: &[u8],
+        module: &Name,
+        function: &Name,
+        arguments: &[u8],
+    ) -> CallResult {
         let raised = |reason: &Term| CallResult::Raised(Answer::bare(reason).as_bytes().to_vec());
         let read = Reader::new(arguments, self.limits).term();
         if module.as_str() == MNEMON {
             return CallResult::Returned(match read {
                 Ok(Term::List(arguments)) => {
-                    self.tables.answer(None, function.as_str(), &arguments).await.into()
+                    let request = Request { process, table: None, verb: function.as_str(), args: &arguments };
+                    request.answer(&self.tables).await.into()
                 }
                 Ok(_) => ErrorReply::request("the arguments must be a list").into(),
                 Err(cause) => decode_error(&cause).into(),

@@ -100,7 +100,7 @@ impl FromStr for StoreKind {
     /// # Errors
     /// `Store` for a name that `Display` does not produce. The message lists the valid names.
     fn from_str(text: &str) -> Result<Self, FetchError> {
-        Self::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
+        Self::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text)).ok_or_else(|| {
             let names = Self::ALL.map(Self::name).join(", ");
             FetchError::Store(format!("unknown store kind {text:?}; expected one of {names}"))
         })

@@ -98,6 +98,8 @@ pub(crate) struct AccessRule {
     pub(crate) path: &'static str,
     /// The name of the action in the audit log.
     pub(crate) audited: &'static str,
+    /// Whether the handler reads the query parameter `node`.
+    pub(crate) takes_node: bool,
 }
 
 /// Middleware that authorises a request and audits changes. The body of an unauthorised request is not read.
@@ -136,10 +138,25 @@ pub(crate) async fn admit(
     if !is_change {
         return take(State(shared), request, next).await;
     }
+    if let Some(other) =
+        target_node(request.uri().query()).filter(|name| !gate.takes_node && name != shared.node.name())
+    {
+        let message =
+            format!("this path does not take the parameter node; send the request to {other} itself");
+        return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
+            .into_response();
+    }
     let pending = Pending::new(shared.audit.clone(), entry, audited);
     let (response, result) = audit_result(take(State(shared.clone()), request, next).await).await;
     pending.end(result, shared.node.backups()).await;
     response
+}
+
+/// The value of the query parameter `node`, unless it is empty.
+pub(crate) fn target_node(query: Option<&str>) -> Option<String> {
+    let name =
+        query?.split('&').find_map(|pair| pair.strip_prefix("node=").filter(|name| !name.is_empty()))?;
+    Some(decoded(name).unwrap_or_else(|| name.to_owned()))
 }
 
 /// Describes a request for the audit log: the action `audited`, followed by the value of the path's first

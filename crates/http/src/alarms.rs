@@ -10,6 +10,7 @@
 
 mod conditions;
 mod forecast;
+mod incident;
 mod limits;
 mod measured;
 mod record;
@@ -128,6 +129,17 @@ impl AlarmLog {
         let nodes = node.nodes();
         let is_up = |name: &str| nodes.iter().any(|node| node.name == name && node.state == "up");
         self.state.lock().current(node.name(), conditions, now_ms, is_up)
+    }
+
+    /// This node's alarms whose conditions have lasted long enough to be in the history.
+    pub fn raised(&self, node: &dyn MonitoredNode) -> Vec<Alarm> {
+        let own = self.current(node).into_iter().filter(|alarm| alarm.node == node.name());
+        let state = self.state.lock();
+        let raised = |alarm: Alarm| {
+            let severity = state.active_severity(node.name(), &Key::of(&alarm))?.min(alarm.severity);
+            Some(Alarm { severity, ..alarm })
+        };
+        own.filter_map(raised).collect()
     }
 
     fn conditions(&self, node: &dyn MonitoredNode) -> Vec<Alarm> {

@@ -1,12 +1,13 @@
-//! The audit log: changes made over HTTP, with their users and results.
+//! The audit log: changes made over HTTP, and the drops, flushes and schema changes of the other interfaces.
 //!
 //! The latest entries are held in memory, and in a JSON Lines file if the node has a data directory. Entries
-//! never contain passwords or record contents. Invariant: a change is logged before its response is sent, and
+//! never contain passwords or record contents. Invariant: an HTTP change is logged before its response is sent, and
 //! is logged even if the client disconnects first.
 
 mod copies;
 
 use std::collections::{HashMap, VecDeque};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -16,6 +17,8 @@ use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use mnemon_backup::{Backups, Job, JobState};
+use mnemon_table::Catalog;
+use mnemon_table::diagnostics::AuditedChange;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -37,7 +40,7 @@ const TEXT_MAX: usize = 256;
 /// limits how long `Backups` stays alive after the node has stopped.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The latest changes made over HTTP, on this node and on the others of its cluster.
+/// The latest changes, on this node and on the others of its cluster.
 #[derive(Default)]
 pub struct AuditLog {
     recent: Mutex<VecDeque<AuditEntry>>,
@@ -77,6 +80,25 @@ impl AuditLog {
         Self { recent: Mutex::new(recent), file: Mutex::new(Some(journal)), copies, ..Self::default() }
     }
 
+    /// Adds the changes that the other interfaces have made since the last call. Writes to disk.
+    pub fn collect(&self, catalog: &Catalog) {
+        for AuditedChange { time_ms, user, client, what, result, repeats } in catalog.diagnostics.audit.take()
+        {
+            let address = client.parse::<SocketAddr>().map_or(client, |address| address.ip().to_string());
+            let last_ms = if repeats > 0 { time_ms } else { 0 };
+            self.note(AuditEntry {
+                time_ms,
+                user,
+                address,
+                what,
+                result,
+                repeats,
+                last_ms,
+                node: String::new(),
+            });
+        }
+    }
+
     /// Adds an entry. Writes to disk.
     fn note(&self, mut entry: AuditEntry) {
         for text in [&mut entry.user, &mut entry.what, &mut entry.result] {
@@ -89,7 +111,7 @@ impl AuditLog {
         let line = {
             let mut recent = self.recent.lock();
             if let Some(last) = recent.pop_back_if(|last| last.is_repeated_by(&entry)) {
-                let (repeats, last_ms) = (last.repeats + 1, entry.time_ms);
+                let (repeats, last_ms) = (last.repeats + 1 + entry.repeats, entry.time_ms);
                 entry = AuditEntry { repeats, last_ms, ..last };
             }
             let line = to_json_line(&entry);
@@ -213,6 +235,7 @@ pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery
     match parse_limit(&query.unwrap_or_default()) {
         Ok(limit) => {
             run_blocking(shared.node, move |node| {
+                shared.audit.collect(node.catalog());
                 json(StatusCode::OK, &api::Audit { entries: shared.audit.latest(node.name(), limit) })
             })
             .await

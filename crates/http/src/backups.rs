@@ -101,6 +101,19 @@ pub(crate) async fn restore(
     )
 }
 
+/// `POST /api/v1/backups/NAME/restore-as`
+pub(crate) async fn restore_as(
+    State(shared): State<Shared>,
+    Extension(audited): Extension<AuditedAction>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Response {
+    match parsed(&body) {
+        Ok(renaming) => start(&shared, &audited, Task::RestoreAs(name, renaming)),
+        Err(cause) => bad_body(&cause),
+    }
+}
+
 /// `POST /api/v1/backups/NAME/plan`
 pub(crate) async fn plan(State(shared): State<Shared>, Path(name): Path<String>, body: Bytes) -> Response {
     match parsed::<api::Restore>(&body) {

@@ -74,7 +74,8 @@ impl Journal {
     }
 
     fn append(&mut self, lines: &[String]) -> io::Result<()> {
-        let mut file = OpenOptions::new().create(true).append(true).mode(self.mode).open(&self.path)?;
+        let mode = self.mode & mnemon_platform::files::mode_for(&self.path);
+        let mut file = OpenOptions::new().create(true).append(true).mode(mode).open(&self.path)?;
         file.write_all(lines.concat().as_bytes())?;
         self.lines += lines.len();
         Ok(())

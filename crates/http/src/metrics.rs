@@ -17,6 +17,7 @@ use mnemon_table::{Catalog, Table, TableInfo};
 
 use crate::api::Severity;
 use crate::exposition::{Exposition, Kind};
+use crate::history::Machine;
 use crate::monitored_node::{Check, Counts, Latency, MonitoredNode};
 
 /// The maximum number of tables that get their own `table` label. The oldest tables are chosen, so that
@@ -76,6 +77,7 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
         write_backup_metrics(backups, &mut text);
     }
     write_http_metrics(http, &mut text);
+    write_limit_metrics(node, &mut text);
     write_process_metrics(&mut text);
     text.into_text()
 }
@@ -103,10 +105,10 @@ fn write_check_metrics(checks: &[Check], text: &mut Exposition) {
 
 /// Reports only this node's alarms. Other nodes export their own.
 fn write_alarm_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
-    let alarms = node.alarm_log().map(|log| log.current(node)).unwrap_or_default();
+    let alarms = node.alarm_log().map(|log| log.raised(node)).unwrap_or_default();
     let help = "Active alarms of this node: 1 is a warning, 2 is critical.";
     let mut metric = text.metric("mnemon_alarm", Kind::Gauge, help);
-    for alarm in alarms.iter().filter(|alarm| alarm.node == node.name()) {
+    for alarm in &alarms {
         let value = if alarm.severity == Severity::Critical { 2 } else { 1 };
         metric.sample("", &[("alarm", &alarm.name), ("subject", &alarm.subject)], value);
     }
@@ -193,6 +195,10 @@ fn write_resp_metrics(counts: &Counts, text: &mut Exposition) {
         "Commands received from Redis clients.",
         commands,
     );
+    text.single("mnemon_resp_errors_total", Kind::Counter, "Error replies to Redis clients.", counts.errors);
+    text.single("mnemon_keyspace_hits_total", Kind::Counter, "Key lookups that found the key.", counts.hits);
+    let help = "Key lookups that did not find the key.";
+    text.single("mnemon_keyspace_misses_total", Kind::Counter, help, counts.misses);
     text.single("mnemon_resp_clients", Kind::Gauge, "Connected Redis clients.", counts.connected);
     let accepted = counts.accepted;
     text.single("mnemon_resp_connections_total", Kind::Counter, "Connections accepted.", accepted);
@@ -268,7 +274,28 @@ fn write_http_metrics(stats: &HttpStats, text: &mut Exposition) {
     text.single("mnemon_http_rejected_total", Kind::Counter, help, rejected);
 }
 
+fn write_limit_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
+    let help = "The setting max_memory, or 0 if the size of the rows is not limited.";
+    text.single("mnemon_max_memory_bytes", Kind::Gauge, help, node.max_memory().unwrap_or(0));
+    if let Some(bytes) = system::memory_limit() {
+        text.single("mnemon_memory_limit_bytes", Kind::Gauge, "Memory of the machine or the cgroup.", bytes);
+    }
+    if let Some((used, all)) = node.disc().and_then(|disc| Machine::read(Some(&disc.directory)).disc) {
+        text.single(
+            "mnemon_disc_free_bytes",
+            Kind::Gauge,
+            "Free space on the data directory's disk.",
+            all - used,
+        );
+        text.single("mnemon_disc_size_bytes", Kind::Gauge, "Size of the data directory's disk.", all);
+    }
+}
+
 fn write_process_metrics(text: &mut Exposition) {
+    if let Some(seconds) = system::cpu_wait_seconds() {
+        let help = "Time that the threads of the process were ready to run but had no CPU.";
+        text.single("mnemon_cpu_wait_seconds_total", Kind::Counter, help, seconds);
+    }
     if let Some(seconds) = system::cpu_seconds() {
         text.single("process_cpu_seconds_total", Kind::Counter, "CPU time of the process.", seconds);
     }

@@ -62,6 +62,8 @@ pub struct Counts {
     pub hits: u64,
     /// Key lookups that did not find the key.
     pub misses: u64,
+    /// Error replies.
+    pub errors: u64,
     /// Bytes read.
     pub bytes_in: u64,
     /// Bytes written.

@@ -136,19 +136,22 @@ fn act<T: 'static>(
 
 /// Builds the router, with each path behind its access checks.
 pub(crate) fn router(shared: Shared) -> Router {
-    let served = entries().into_iter().fold(Router::new(), |router, Entry { route, audited, serve, .. }| {
-        let serve = match route.role {
-            Some(role) => {
-                let gate = AccessRule { shared: shared.clone(), role, path: route.path, audited };
-                serve.route_layer(from_fn_with_state(gate, access::admit))
-            }
-            None if route.method == "POST" => {
-                serve.route_layer(from_fn_with_state(shared.clone(), access::take))
-            }
-            None => serve,
-        };
-        router.route(route.path, serve)
-    });
+    let served =
+        entries().into_iter().fold(Router::new(), |router, Entry { route, audited, serve, query, .. }| {
+            let serve = match route.role {
+                Some(role) => {
+                    let takes_node = query.iter().any(|(name, _)| *name == "node");
+                    let gate =
+                        AccessRule { shared: shared.clone(), role, path: route.path, audited, takes_node };
+                    serve.route_layer(from_fn_with_state(gate, access::admit))
+                }
+                None if route.method == "POST" => {
+                    serve.route_layer(from_fn_with_state(shared.clone(), access::take))
+                }
+                None => serve,
+            };
+            router.route(route.path, serve)
+        });
     served
         .fallback(|| async { route::unknown_path() })
         .method_not_allowed_fallback(|| async { guard::BAD_METHOD.into_response() })

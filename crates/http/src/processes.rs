@@ -71,13 +71,23 @@ pub(crate) async fn end(
     State(shared): State<Shared>,
     Extension(audited): Extension<AuditedAction>,
     Path(pid): Path<String>,
+    RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Response {
     let EndProcess { node } = match parsed(&body) {
         Ok(wanted) => wanted,
         Err(cause) => return bad_body(&cause),
     };
-    let node = if node.is_empty() { shared.node.name().to_owned() } else { node };
+    let node = match (crate::access::target_node(query.as_deref()), node) {
+        (None, node) if node.is_empty() => shared.node.name().to_owned(),
+        (Some(named), node) if !node.is_empty() && named != node => {
+            return peers::respond(Err(failure(
+                "BADQUERY",
+                format!("the query names {named}, but the body names {node}"),
+            )));
+        }
+        (named, node) => named.unwrap_or(node),
+    };
     audited.is(format!("end the process {pid} of {node}"));
     let ended = peers::ask(shared.node, &node, format!("end-process?{pid}")).await;
     if let Some(of) = ended.as_ref().ok().and_then(|text| serde_json::from_str::<EndedProcess>(text).ok()) {

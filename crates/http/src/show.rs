@@ -165,6 +165,7 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
             |layout| layout.copies.to_string(),
         ),
         eventual: layout.map_or(schema.consistency(), |layout| layout.consistency) == Consistency::Eventual,
+        protected: schema.is_protected(),
         ttl_ms: schema.ttl_ms(),
         max_entries: schema.max_entries(),
         max_bytes: schema.max_bytes(),

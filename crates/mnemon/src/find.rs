@@ -271,7 +271,7 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
                 }
             }
         });
-        self.table.traced("find", work).await
+        self.table.traced_from_start("find", work).await
     }
 }
 

@@ -89,6 +89,7 @@
 //! Unless its [`Error`] variant states otherwise, a failed operation had no effect. [`Error::is_retryable`] and
 //! [`Error::is_outcome_unknown`] show whether to repeat it.
 
+mod audit;
 mod budget;
 pub mod cluster;
 mod codec;

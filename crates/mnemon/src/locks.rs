@@ -124,7 +124,7 @@ impl Locks {
                 }
             }
         });
-        self.table.traced("acquire", work).await
+        crate::spans::slow("acquire", Some(&self.table.name()), work).await
     }
 }
 

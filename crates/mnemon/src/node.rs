@@ -28,6 +28,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, oneshot, watch};
 
+use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::fields_of;
 use crate::layout::{fits, with_fields};
@@ -295,7 +296,7 @@ impl Node {
     /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(name).await?;
-        spans::slow("drop_table", Some(name), self.0.catalog.admin().drop_table(name)).await
+        audited(&self.0.catalog, "drop_table", name, self.0.catalog.admin().drop_table(name)).await
     }
 
     /// Returns the table changes that are running or queued on this node, and the jobs of the whole cluster,
@@ -312,7 +313,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoChange`].
     pub async fn cancel_change(&self, table: &str) -> Result<bool, Error> {
-        spans::slow("cancel_change", Some(table), self.0.catalog.admin().cancel_change(table)).await
+        audited(&self.0.catalog, "cancel_change", table, self.0.catalog.admin().cancel_change(table)).await
     }
 
     /// Makes a table read-only, or writable again.
@@ -321,8 +322,30 @@ impl Node {
     /// [`Error::NoTable`].
     pub async fn set_access(&self, table: &str, access: AccessMode) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("set_access", Some(table), self.0.catalog.admin().change_table_access_mode(table, access))
-            .await
+        audited(
+            &self.0.catalog,
+            "set_access",
+            table,
+            self.0.catalog.admin().change_table_access_mode(table, access),
+        )
+        .await
+    }
+
+    /// Marks a table as protected, or removes the mark. Dropping, clearing and restoring a protected table fail with
+    /// [`Error::Protected`], through every interface. Its records can still be written and deleted.
+    ///
+    /// # Errors
+    /// [`Error::NoTable`].
+    pub async fn set_protected(&self, table: &str, is_protected: bool) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
+        let operation = if is_protected { "protect" } else { "unprotect" };
+        audited(
+            &self.0.catalog,
+            operation,
+            table,
+            self.0.catalog.admin().change_protection(table, is_protected),
+        )
+        .await
     }
 
     /// Sets or removes the time to live of a table's future writes. Existing records keep their expiry. `ttl` is rounded
@@ -334,9 +357,10 @@ impl Node {
     /// [`Error::NoTable`]; [`Error::BadSchema`] for zero.
     pub async fn set_ttl(&self, table: &str, ttl: Option<Duration>) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow(
+        audited(
+            &self.0.catalog,
             "set_ttl",
-            Some(table),
+            table,
             self.0.catalog.admin().change_table_ttl(table, ttl.map(crate::table::to_ms)),
         )
         .await
@@ -354,9 +378,10 @@ impl Node {
         storage: Storage,
         durability: Durability,
     ) -> Result<(), Error> {
-        spans::slow(
+        audited(
+            &self.0.catalog,
             "change_table_storage",
-            Some(table),
+            table,
             self.0.catalog.admin().change_table_storage(table, storage, durability),
         )
         .await
@@ -374,9 +399,10 @@ impl Node {
         max_bytes: Option<u64>,
     ) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow(
+        audited(
+            &self.0.catalog,
             "set_bounds",
-            Some(table),
+            table,
             self.0.catalog.admin().change_table_bounds(table, max_entries, max_bytes),
         )
         .await
@@ -395,7 +421,8 @@ impl Node {
     /// is [`Storage::DiscOnly`](crate::Storage::DiscOnly) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("place_table", Some(table), self.0.catalog.admin().place_table(table, placement)).await
+        audited(&self.0.catalog, "place_table", table, self.0.catalog.admin().place_table(table, placement))
+            .await
     }
 
     /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
@@ -409,9 +436,10 @@ impl Node {
     /// [`Error::OutcomeUnknown`] if the change continues in the background (see [`changes`](Self::changes)).
     pub async fn partition_table(&self, table: &str, partitions: u32, copies: u16) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow(
+        audited(
+            &self.0.catalog,
             "partition_table",
-            Some(table),
+            table,
             self.0.catalog.admin().partition_table(table, partitions, copies, None),
         )
         .await

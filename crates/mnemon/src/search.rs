@@ -12,6 +12,7 @@ use mnemon_table::schema::{Kind, Schema};
 use mnemon_table::{KeyRange, Object, TableError as Error};
 use mnemon_term::Term;
 use serde::Serialize;
+use tokio::time::Instant;
 
 use crate::{Table, Transaction, codec, keys};
 
@@ -154,6 +155,7 @@ impl<'s> Search<'s> {
         table: &mnemon_table::Table,
         within: Option<&Transaction>,
     ) -> Result<Vec<Object>, Error> {
+        let began = self.query().map(|_| Instant::now());
         let found = match (self, within.map(Transaction::untyped)) {
             (Self::Range(range), None) => table.range(range).await,
             (Self::Index(attribute, value), None) => table.index_read(attribute, value).await,
@@ -166,7 +168,14 @@ impl<'s> Search<'s> {
                 within.select(table, query).await
             }
         };
+        if let Some((query, began)) = self.query().zip(began) {
+            table.diagnostics().record_query(table, query, began);
+        }
         found.map(|found| self.matching(found))
+    }
+
+    fn query(&self) -> Option<&Query> {
+        if let Self::Select(query) | Self::SelectAndMatch(query, _) = self { Some(query) } else { None }
     }
 
     pub(crate) fn run_dirty(&self, table: &mnemon_table::Table) -> Result<Vec<Object>, Error> {

@@ -1,34 +1,84 @@
-//! `tracing` spans for operations that wait.
+//! `tracing` spans and slow log entries for operations that wait.
 //!
-//! A span costs more than a local read, so it is created only when an operation first has to wait.
+//! A span or a clock reading costs more than a local read, so both begin only when an operation first has to wait.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 
+use mnemon_platform::waits::{WaitMeter, WaitTimes};
+use mnemon_table::diagnostics::{PROGRAM, SlowCall};
+use mnemon_table::{Catalog, Table};
+use tokio::time::Instant;
 use tracing::Span;
 
-/// Runs an operation, in a span from its first wait on.
+#[derive(Clone, Copy)]
+pub(crate) struct Operation<'o> {
+    pub(crate) name: &'static str,
+    pub(crate) scope: Scope<'o>,
+}
+
+/// What an operation works on.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'o> {
+    Table(&'o Table),
+    Node(&'o Catalog),
+}
+
+/// Runs an operation in a span from its first wait on. Its time counts from `began`, or else from that wait.
 #[inline]
-pub(crate) fn traced<F: Future>(
-    operation: &'static str,
-    table_name: impl Fn() -> Option<String>,
+pub(crate) fn timed<F: Future>(
+    operation: Operation<'_>,
+    mut began: Option<Instant>,
     mut work: Pin<&mut F>,
 ) -> impl Future<Output = F::Output> {
-    let mut span = None;
+    let (mut span, mut meter, mut waits) = (None, WaitMeter::default(), WaitTimes::default());
     poll_fn(move |context| {
         let entered = span.as_ref().map(Span::enter);
-        let polled = work.as_mut().poll(context);
+        let polled = meter.poll(&mut waits, || work.as_mut().poll(context));
         drop(entered);
-        if polled.is_pending() && span.is_none() {
-            span = Some(begin(operation, &table_name));
+        if polled.is_ready() {
+            began.inspect(|began| operation.record_if_slow(*began, waits));
+        } else if span.is_none() {
+            began.get_or_insert_with(Instant::now);
+            span = Some(begin(operation.name, &|| operation.table_name()));
         }
         polled
     })
 }
 
-/// Like [`traced`], for an operation that is slow enough for the cost of moving its future not to matter.
+/// Runs an operation that is expected to be slow, in a span from its first wait on.
 pub(crate) async fn slow<F: Future>(operation: &'static str, table: Option<&str>, work: F) -> F::Output {
-    traced(operation, || table.map(str::to_owned), pin!(work)).await
+    let (mut span, mut work) = (None, pin!(work));
+    poll_fn(move |context| {
+        let entered = span.as_ref().map(Span::enter);
+        let polled = work.as_mut().poll(context);
+        drop(entered);
+        if polled.is_pending() && span.is_none() {
+            span = Some(begin(operation, &|| table.map(str::to_owned)));
+        }
+        polled
+    })
+    .await
+}
+
+impl Operation<'_> {
+    fn table_name(&self) -> Option<String> {
+        if let Scope::Table(table) = self.scope { Some(table.name()) } else { None }
+    }
+
+    fn record_if_slow(&self, began: Instant, waits: WaitTimes) {
+        let diagnostics = match self.scope {
+            Scope::Table(table) => table.diagnostics(),
+            Scope::Node(catalog) => &catalog.diagnostics,
+        };
+        let Some(took) = diagnostics.slow_since(began) else { return };
+        let time_ms = match self.scope {
+            Scope::Table(table) => table.now_ms(),
+            Scope::Node(catalog) => catalog.now_ms(),
+        };
+        let (name, table, client) = (self.name.to_owned(), self.table_name(), PROGRAM.to_owned());
+        diagnostics.slow.add(SlowCall { time_ms, took, waits, name, table, key: None, client });
+    }
 }
 
 /// Keys and values are left out, because they may be secrets.

@@ -35,6 +35,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_store::{Cause, Op, OpError, Outcome, StoreError};
+use mnemon_table::diagnostics;
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, InfoWatch, Object, Prepared, TableError as Error, TableVersion};
 use mnemon_term::{RecordRef, Term};
@@ -144,7 +145,34 @@ impl<T> Table<T> {
         operation: &'static str,
         work: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
-        spans::traced(operation, || Some(self.table.name()), work)
+        spans::timed(self.operation(operation), None, work)
+    }
+
+    /// Like [`traced`](Self::traced), for an operation that can be slow without waiting.
+    pub(crate) fn traced_from_start<F: Future>(
+        &self,
+        operation: &'static str,
+        work: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        spans::timed(self.operation(operation), Some(tokio::time::Instant::now()), work)
+    }
+
+    fn operation(&self, name: &'static str) -> spans::Operation<'_> {
+        spans::Operation { name, scope: spans::Scope::Table(&self.table) }
+    }
+
+    /// Counts an access for the list of hot keys. Only a sample computes its key.
+    #[inline]
+    pub(crate) fn count_access(&self, key: impl FnOnce() -> Result<Term, Error>) {
+        if let Some(weight) = diagnostics::sample()
+            && let Ok(key) = key()
+        {
+            self.table.diagnostics().record_access(
+                self.table.name(),
+                diagnostics::key_text(key.view()),
+                weight,
+            );
+        }
     }
 }
 

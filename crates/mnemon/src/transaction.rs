@@ -62,6 +62,7 @@ impl Transaction {
         table: &Table<T>,
         key: &Term,
     ) -> Result<Option<T>, Error> {
+        table.count_access(|| Ok(key.clone()));
         match self.0.read(table.untyped(), key).await? {
             Some(object) => table.decode(&object).map(Some),
             None => table.check_key(key).map(|()| None),

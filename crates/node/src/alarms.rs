@@ -60,6 +60,14 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     ChildSpec::process("alarms", "node::Alarms", work)
 }
 
+/// Stores the audit entries of the last second.
+pub(crate) async fn stop(monitor: &Arc<NodeMonitor>) {
+    let monitor = monitor.clone();
+    let collected = mnemon_platform::spawn_blocking(move || monitor.audit.collect(&monitor.catalog));
+    // A stalled disk must not delay the shutdown. The entries are in the node's log too.
+    drop(tokio::time::timeout(CHECK_INTERVAL, collected).await);
+}
+
 async fn look(monitor: Weak<NodeMonitor>) {
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -67,7 +75,11 @@ async fn look(monitor: Weak<NodeMonitor>) {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
         // The check does disk I/O, which must not block the embedding program's tasks.
-        if let Err(stopped) = mnemon_platform::spawn_blocking(move || monitor.alarms.look(&*monitor)).await {
+        let check = move || {
+            monitor.audit.collect(&monitor.catalog);
+            monitor.alarms.look(&*monitor);
+        };
+        if let Err(stopped) = mnemon_platform::spawn_blocking(check).await {
             tracing::error!(cause = %stopped, "alarm check failed; retrying at the next interval");
         }
     }

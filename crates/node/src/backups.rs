@@ -27,6 +27,7 @@ pub(crate) struct BackupSettings {
     directory: Option<PathBuf>,
     every: Option<Duration>,
     keep: usize,
+    keep_for: Duration,
     scope: Scope,
     key_file: Option<PathBuf>,
     url: Option<String>,
@@ -34,7 +35,15 @@ pub(crate) struct BackupSettings {
 
 impl Default for BackupSettings {
     fn default() -> Self {
-        Self { directory: None, every: None, keep: KEEP, scope: Scope::Node, key_file: None, url: None }
+        Self {
+            directory: None,
+            every: None,
+            keep: KEEP,
+            keep_for: Duration::ZERO,
+            scope: Scope::Node,
+            key_file: None,
+            url: None,
+        }
     }
 }
 
@@ -42,6 +51,11 @@ impl BackupSettings {
     /// The interval of scheduled backups.
     pub(crate) fn every(&self) -> Option<Duration> {
         self.every
+    }
+
+    /// The backup directory of a node with this data directory.
+    pub(crate) fn directory(&self, data: Option<&Path>) -> Option<PathBuf> {
+        self.directory.clone().or_else(|| data.map(|data| data.join(DIRECTORY)))
     }
 
     /// # Errors
@@ -67,6 +81,7 @@ impl BackupSettings {
         options.key =
             self.key_file.as_deref().map(BackupKey::read).transpose().map_err(bad("backup_key_file"))?;
         options.offsite = self.url.as_deref().map(Offsite::open).transpose().map_err(bad("backup_url"))?;
+        options.keep_for = self.keep_for;
         Ok(options)
     }
 }
@@ -94,6 +109,14 @@ impl NodeBuilder {
     #[must_use]
     pub fn backup_keep(mut self, count: usize) -> Self {
         self.backups.keep = count;
+        self
+    }
+
+    /// Keeps scheduled backups for at least this long, even if there are more than
+    /// [`backup_keep`](Self::backup_keep). Default: zero.
+    #[must_use]
+    pub fn backup_keep_for(mut self, age: Duration) -> Self {
+        self.backups.keep_for = age;
         self
     }
 
@@ -140,8 +163,7 @@ impl NodeBackups {
         data: Option<&Path>,
         disc: Option<Arc<Disc>>,
     ) -> Result<Self, NodeError> {
-        let directory = settings.directory.clone().or_else(|| data.map(|data| data.join(DIRECTORY)));
-        let places = BackupPaths { backups: directory, data: data.map(Path::to_owned) };
+        let places = BackupPaths { backups: settings.directory(data), data: data.map(Path::to_owned) };
         let backups = Backups::with_options(catalog, name, places, settings.options()?);
         backups.serve_clients();
         if let Some(disc) = &disc

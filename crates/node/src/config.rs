@@ -39,6 +39,7 @@ pub struct NodeBuilder {
     pub(crate) servers: ServerSettings,
     pub(crate) clock: Box<dyn Clock>,
     pub(crate) data: Option<PathBuf>,
+    group_access: bool,
     pub(crate) default_storage: Storage,
     pub(crate) default_durability: Durability,
     pub(crate) load_in_background: bool,
@@ -56,6 +57,7 @@ impl Default for NodeBuilder {
             servers: ServerSettings::default(),
             clock: Box::new(SystemClock),
             data: None,
+            group_access: false,
             default_storage: Storage::Disc,
             default_durability: Durability::Interval(1_000),
             load_in_background: false,
@@ -150,6 +152,23 @@ impl NodeBuilder {
     /// cannot be bound.
     pub async fn start(self) -> Result<Node, NodeError> {
         self.check()?;
+        let directories = [self.data.clone(), self.backups.directory(self.data.as_deref())];
+        for directory in directories.into_iter().flatten().filter(|_| self.group_access) {
+            mnemon_platform::files::allow_group_access(&directory).map_err(|cause| {
+                NodeError::BadSetting {
+                    setting: "group_access",
+                    cause: format!("{}: {cause}", directory.display()),
+                }
+            })?;
+        }
         Node::start(self).await
+    }
+
+    /// Lets the Unix group of the data and backup directories read them and their new files. By default, only the
+    /// owner can.
+    #[must_use]
+    pub fn group_access(mut self, is_allowed: bool) -> Self {
+        self.group_access = is_allowed;
+        self
     }
 }

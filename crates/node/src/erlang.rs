@@ -24,6 +24,10 @@ impl Rights for UserRights {
         self.user.as_ref().is_some_and(|user| self.accounts.may_write(user, table))
     }
 
+    fn user(&self) -> &str {
+        self.user.as_deref().unwrap_or_default()
+    }
+
     fn may_call(&self) -> bool {
         self.user.as_ref().is_some_and(|user| self.accounts.has_user(user))
     }

@@ -66,7 +66,7 @@ pub(crate) struct NodeMonitor {
     pub(crate) logs: Option<LogBuffer>,
     /// Alarms that were raised.
     pub(crate) alarms: Arc<AlarmLog>,
-    /// Changes made over HTTP on this and other nodes.
+    /// Changes made on this and other nodes.
     pub(crate) audit: Arc<AuditLog>,
     /// The actions that alarms trigger.
     pub(crate) rules: Vec<AlarmRule>,
@@ -186,6 +186,7 @@ impl MonitoredNode for NodeMonitor {
             connected: totals.connected,
             hits: totals.hits,
             misses: totals.misses,
+            errors: totals.errors,
             bytes_in: totals.bytes_in,
             bytes_out: totals.bytes_out,
             latencies: host.stats().latencies().into_iter().map(latency).collect(),

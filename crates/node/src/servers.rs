@@ -190,6 +190,8 @@ impl Servers {
     pub(crate) async fn stop_metrics(&self, tree: &Tree) {
         #[cfg(feature = "http")]
         metrics::stop(tree, &self.monitor).await;
+        #[cfg(feature = "http")]
+        alarms::stop(&self.monitor).await;
         tree.stop_part("alarms").await;
     }
 

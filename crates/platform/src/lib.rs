@@ -11,6 +11,7 @@ mod blocking;
 mod boot_clock;
 pub mod channel;
 mod condvar;
+pub mod files;
 mod lock;
 pub mod net;
 mod runtime;

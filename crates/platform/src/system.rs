@@ -4,6 +4,7 @@
 //! process with other nodes, and its run must not depend on the real machine.
 
 mod cgroup;
+mod run_queue;
 
 use std::sync::LazyLock;
 
@@ -87,6 +88,13 @@ pub fn cpu_time() -> Option<CpuTime> {
 #[must_use]
 pub fn cpu_seconds() -> Option<f64> {
     cpu_time().map(|time| time.user_seconds + time.system_seconds)
+}
+
+/// The time that threads were ready to run but had no CPU, including throttling by a cgroup. Only Linux reports it.
+/// O(threads).
+#[must_use]
+pub fn cpu_wait_seconds() -> Option<f64> {
+    unless_simulated(run_queue::waited_seconds)
 }
 
 /// The number of file descriptors in use. O(descriptors).

@@ -58,6 +58,7 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::BadKey { .. } => "BADKEY",
         TableError::BadQuery(_) => "BADQUERY",
         TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => "READONLY",
+        TableError::Protected(_) => "PROTECTED",
         TableError::NoIndex { .. } => "NOINDEX",
         TableError::JoinTooLarge(_)
         | TableError::SearchTooLarge(_)

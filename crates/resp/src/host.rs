@@ -278,6 +278,7 @@ impl Host {
         // Exclude `CONFIG SET`, or this could restore the previous limit or policy.
         self.tuning.while_unchanged(|bounds| {
             let (max, victims) = (bounds.max_memory, bounds.eviction_policy.victims);
+            self.catalog.diagnostics.set_limits(bounds.slowlog_slower_than_us, max);
             let maintenance = self.catalog.maintenance();
             maintenance.set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
             maintenance.set_other_bytes(self.tracker.bytes());

@@ -5,6 +5,7 @@
 
 mod arrival;
 mod aside;
+pub(crate) mod auditing;
 mod authorization;
 mod backpressure;
 mod batching;
@@ -298,6 +299,15 @@ impl Session {
     /// Like [`Session::execute`], for a command that has already been looked up.
     #[inline]
     pub(crate) fn execute_found(&mut self, found: Found, args: Args<'_>) -> Execution {
+        // A command without a connection has been audited by the node or HTTP route that received it.
+        if found.is_some_and(|(_, command)| command.has(flag::AUDITED)) && self.may_wait {
+            return self.execute_audited(found, args);
+        }
+        self.execute_unaudited(found, args)
+    }
+
+    #[inline]
+    fn execute_unaudited(&mut self, found: Found, args: Args<'_>) -> Execution {
         if self.reply_mode.is_muted() {
             self.execute_muted(found, args)
         } else if self.listening.tracking.as_ref().is_some_and(|tracking| tracking.options.no_loop) {

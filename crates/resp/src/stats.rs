@@ -85,6 +85,8 @@ pub struct Totals {
     pub hits: u64,
     /// Reads of a key that did not exist.
     pub misses: u64,
+    /// Error replies other than redirections.
+    pub errors: u64,
     /// Clients disconnected for exceeding their output limit.
     pub overflowed: u64,
     /// Clients disconnected because they stopped reading.
@@ -145,6 +147,13 @@ impl Stats {
             out_of_memory: self.limits.hits(Limit::Memory),
             hits: self.routed_hits.load(Relaxed),
             misses: self.routed_misses.load(Relaxed),
+            errors: self
+                .errors
+                .all()
+                .iter()
+                .filter(|(word, _)| *word != "MOVED")
+                .map(|(_, count)| count)
+                .sum(),
             ..Totals::default()
         };
         for thread in &self.threads {

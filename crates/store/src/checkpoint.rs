@@ -5,6 +5,8 @@
 //! it appends its entry, and the checkpoint reads the clock after it reads the position. A checkpoint may
 //! also contain later commits; replay skips them by comparing clocks.
 
+mod carrying;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,11 +29,12 @@ use crate::schema_job::SchemaJob;
 use crate::snapshot::Snapshot;
 use crate::storage::StorageChange;
 use crate::store::Store;
+use carrying::Unwritten;
 
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
-/// The log stream to which a checkpoint copies the entries of damaged tables, so that they survive when the
+/// The log stream to which a checkpoint copies the entries of tables that it cannot write, so that they survive when the
 /// older log is purged.
 pub(crate) const CARRIED_STREAM: StreamId = match StreamId::new(1) {
     Some(stream) => stream,
@@ -138,8 +141,8 @@ pub(crate) struct PublishedCheckpoint {
     image: StoreImage,
     /// Log entries before this one are no longer needed.
     log_from: u64,
-    /// Tables that could not be written because the disk is full. They keep their old files and their part of
-    /// the log.
+    /// Tables that could not be written because the disk is full. They keep their old files and their log
+    /// entries.
     skipped_tables: Vec<TableId>,
 }
 
@@ -235,7 +238,7 @@ impl Store {
         let mut log_from = journal.log.next();
         let snapshot = self.snapshot(SNAPSHOT_TTL_MS);
         let mut report = CheckpointReport::default();
-        let (mut refs, mut skipped_tables) = (Vec::new(), Vec::new());
+        let (mut refs, mut skipped_tables, mut unwritten) = (Vec::new(), Vec::new(), Vec::new());
         let copies = self.copies();
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
@@ -256,8 +259,8 @@ impl Store {
                 continue;
             }
             let last_logged = copy.last_logged.load(Ordering::SeqCst);
-            let of_copy = |of: &&CheckpointRef| of.table == u64::from(copy.id().0);
-            let known = directory.manifest().checkpoints.iter().find(of_copy).copied();
+            let known = file_of(directory, copy);
+            let saved_clock = known.map_or(0, |known| known.clock);
             if let Some(damage) = damage {
                 // Keep the table's file and its log entries for repair.
                 let is_whole = known.is_some_and(|known| known.clock >= last_logged);
@@ -286,11 +289,9 @@ impl Store {
                 with_reserve(directory, |directory| self.write_rows(directory, copy, &snapshot, job));
             let written = match written {
                 // Tables that have swapped their rows must be written together or not at all.
-                Err(StoreError::DiscFull(_))
-                    if change.is_none() && copy.swapped() <= known.map_or(0, |known| known.clock) =>
-                {
+                Err(StoreError::DiscFull(_)) if change.is_none() && copy.swapped() <= saved_clock => {
                     refs.extend(known);
-                    log_from = log_from.min(directory.manifest().log_from);
+                    unwritten.push(Unwritten { copy, saved_clock });
                     skipped_tables.push(copy.id());
                     continue;
                 }
@@ -301,6 +302,8 @@ impl Store {
             report.bytes += written.bytes;
             refs.push(written);
         }
+        log_from =
+            carrying::first_needed(self, journal, &unwritten, directory.manifest().log_from..log_from)?;
         journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         let image = self.image(&snapshot, change);
         job.decide()?;
@@ -401,6 +404,11 @@ impl Store {
     fn image_of(&self, copy: &TableReplica, clock: u64) -> StoreImage {
         StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }
     }
+}
+
+/// The table's published checkpoint.
+fn file_of(directory: &DataDirectory, copy: &TableReplica) -> Option<CheckpointRef> {
+    directory.manifest().checkpoints.iter().find(|of| of.table == u64::from(copy.id().0)).copied()
 }
 
 /// Returns why the replica is damaged, if it is. Waits for logged commits to finish first, because a commit

@@ -281,6 +281,7 @@ impl Store {
             if is_in || copy.disc().is_none() || commit.is_carried && replay.is_duplicate(table, clock) {
                 continue;
             }
+            replay.carried.entry(table).and_modify(|seen| seen.extend([clock]));
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
             if is_cleared && swaps.is_empty() {
                 // The old contents need not be read, so it does not matter if they are damaged.

@@ -105,6 +105,7 @@ impl Catalog {
         let local = Arc::new(LocalGroup::new(config, default, engine));
         let directory = Arc::new(SharedDirectory::new(local.clone()));
         Self {
+            diagnostics: local.router.diagnostics.clone(),
             router: local.router.clone(),
             admin: Admin::new(directory.clone()),
             maintenance: Maintenance::new(directory.clone()),
@@ -114,7 +115,6 @@ impl Catalog {
             group_hash_seed,
             backup_handler: BackupHandlerCell::default(),
             conflicts: AtomicU64::new(0),
-            diagnostics: Arc::default(),
         }
     }
 

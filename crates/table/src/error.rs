@@ -82,6 +82,11 @@ pub enum TableError {
     /// The table is read-only.
     #[error("table {0:?} is read-only; change its access mode first")]
     ReadOnly(String),
+    /// The table is marked as protected.
+    #[error(
+        "table {0:?} is protected from being dropped, cleared or restored; remove the mark first with T.PROTECT (in Rust, `Node::set_protected`)"
+    )]
+    Protected(String),
     /// The table's records are still being read from the disk.
     #[error("{subject} is being loaded ({percent} %); wait for it to finish and retry", subject = describe_table(.table))]
     Loading {

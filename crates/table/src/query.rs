@@ -17,6 +17,7 @@ mod names;
 mod pattern;
 mod plan;
 mod refinement;
+mod shape;
 mod sort;
 mod span;
 mod synonyms;

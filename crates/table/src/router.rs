@@ -58,6 +58,7 @@ pub use transport::{Peer, Protocol, Transport};
 /// Routes requests to replicas. All tables of a catalog share one router.
 #[derive(Default, ThreadSafe)]
 pub struct Router {
+    pub(crate) diagnostics: Arc<crate::diagnostics::Diagnostics>,
     pub(crate) moves: Moves,
     /// The state that this node's replicas keep for requests with several steps.
     pub(crate) sessions: Sessions,

@@ -152,6 +152,12 @@ impl Schema {
         self.0.lock_epoch
     }
 
+    /// Whether the table refuses to be dropped, cleared or restored.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        self.0.is_protected
+    }
+
     /// When commits are synced, if the table is kept on disk.
     pub fn durability(&self) -> Durability {
         self.0.durability

@@ -58,7 +58,12 @@ impl Search {
         match self {
             Self::Range(range) => table.range(range).await,
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
-            Self::Select(query) => table.select(query).await,
+            Self::Select(query) => {
+                let began = tokio::time::Instant::now();
+                let found = table.select(query).await;
+                table.diagnostics().record_query(table, query, began);
+                found
+            }
         }
     }
 

@@ -39,6 +39,7 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
     let present = catalog.get(table.name()).ok();
     let present =
         present.filter(|present| present.is_database() || !catalog.directory().is_lost(table.name()));
+    present.as_ref().map_or(Ok(()), |present| present.check_unprotected())?;
     match present {
         Some(present) if present.is_database() != table.database => {
             misfit("a numbered database (db0…db15) and a user table cannot replace each other")

@@ -22,6 +22,8 @@ use crate::reader::{BackupReader, Part};
 pub(super) enum Home {
     /// The table with this name, on this node.
     Here(String),
+    /// A new table with this name, and with the layout that the backup's table had.
+    Beside(String),
     Other(OtherNode),
     /// The table is skipped for this reason.
     Nowhere(String),
@@ -96,6 +98,11 @@ impl Homes {
         homes.check_distinct(&tables, &replicated, plan).map(|()| homes)
     }
 
+    /// Restores the table with this label under another name.
+    pub(super) fn renaming(label: String, name: String) -> Self {
+        Self(BTreeMap::from([(label, Home::Beside(name))]))
+    }
+
     /// Fails if one table would clear the rows that an earlier one has restored.
     fn check_distinct(
         &self,
@@ -146,6 +153,10 @@ impl Homes {
             None => catalog.admin().fit_layout(&table.schema)?,
             Some(Home::Here(name)) => {
                 table.schema.alter().version(table.schema.version()).name(name).build()?
+            }
+            Some(Home::Beside(name)) => {
+                let copy = table.schema.alter().version(table.schema.version()).name(name).protected(false);
+                catalog.admin().fit_layout(&copy.build()?)?
             }
             Some(Home::Other(_) | Home::Nowhere(_)) => return Ok((table, Mode::Skip)),
         };

@@ -1,17 +1,22 @@
 //! Describes what a restore would do.
 
 use std::io::Read;
+use std::time::Duration;
 
 use mnemon_table::Catalog;
 use mnemon_table::schema::{Placement, Schema};
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::checking::{Action, decide};
 use super::homes::{Home, Homes};
+use super::memory::{Footprint, MemoryEstimate};
 use super::{Mode, RestorePlan};
 use crate::error::BackupError;
 use crate::format::BackedTable;
 use crate::reader::{BackupReader, Part};
+
+const COUNT_WITHIN: Duration = Duration::from_secs(2);
 
 /// What a restore would do with one table of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +26,12 @@ pub struct PlannedTable {
     pub name: String,
     /// Its number of rows in the backup.
     pub rows: u64,
+    /// The size of those rows in bytes.
+    #[serde(default)]
+    pub bytes: u64,
+    /// The number of rows that the table has now, unless its nodes did not reply.
+    #[serde(default)]
+    pub current_rows: Option<u64>,
     /// The mode.
     pub mode: Mode,
     /// Whether the table is known to be new.
@@ -31,6 +42,9 @@ pub struct PlannedTable {
     pub layout: String,
     /// How the result would differ from the backup, or why the table is skipped.
     pub note: Option<String>,
+    /// Set on the table with which the data would exceed the memory limit.
+    #[serde(default)]
+    pub warning: Option<String>,
 }
 
 /// Lists the selected tables, followed by those that a partial backup lacks. `node` is this node's name.
@@ -43,20 +57,23 @@ pub(crate) async fn preview<R: Read>(
     let (plan, partitions) = &plan.resolve_partitions(catalog, &reader.header().meta.tables)?;
     plan.check_names(&reader)?;
     let homes = Homes::find((catalog, node), reader.coverage().scope, open, plan).await?;
-    let (mut tables, mut current) = (Vec::new(), None);
+    let (mut tables, mut current, mut memory) = (Vec::new(), None, MemoryEstimate::new(catalog));
     while let Some(part) = reader.next_part()? {
-        match part {
-            Part::Table(table) if plan.mode_of(reader.label()) != Mode::Skip => {
-                let mut planned = plan_table((catalog, node), reader.label(), *table, (plan, &homes)).await?;
+        match (part, &mut current) {
+            (Part::Table(table), _) if plan.mode_of(reader.label()) != Mode::Skip => {
+                let (mut planned, footprint) =
+                    plan_table((catalog, node), reader.label(), *table, (plan, &homes)).await?;
                 if let Some(selected) = partitions.get(&planned.name) {
                     planned.note = Some(format!("only the rows of {}", selected.join(", ")));
                 }
-                current = Some(planned);
+                current = Some((planned, footprint));
             }
-            Part::TableEnd { rows } => {
-                tables.extend(current.take().map(|table| PlannedTable { rows, ..table }))
-            }
-            Part::Table(_) | Part::Rows(_) => {}
+            (Part::Rows(block), Some((planned, _))) => planned.bytes += block.bytes(),
+            (Part::TableEnd { rows }, _) => tables.extend(current.take().map(|(table, footprint)| {
+                let warning = memory.add(footprint, rows, table.bytes);
+                PlannedTable { rows, warning, ..table }
+            })),
+            _ => {}
         }
     }
     tables.extend(reader.coverage().missing.iter().map(|label| PlannedTable {
@@ -71,22 +88,26 @@ async fn plan_table(
     label: &str,
     table: BackedTable,
     (plan, homes): (&RestorePlan, &Homes),
-) -> Result<PlannedTable, BackupError> {
+) -> Result<(PlannedTable, Footprint), BackupError> {
     let before = table.schema.clone();
     let planned =
         PlannedTable { name: label.to_owned(), mode: plan.mode_of(label), ..PlannedTable::default() };
     match homes.get(label) {
-        Some(Home::Nowhere(reason)) => return Ok(skipped(label, reason)),
+        Some(Home::Nowhere(reason)) => return Ok((skipped(label, reason), Footprint::default())),
         Some(Home::Other(other)) => {
-            return Ok(PlannedTable { layout: describe(&before, &other.name), ..planned });
+            let layout = describe(&before, &other.name);
+            let current_rows = other.count_rows(before.name()).await;
+            return Ok((PlannedTable { layout, current_rows, ..planned }, Footprint::default()));
         }
-        Some(Home::Here(_)) | None => {}
+        Some(Home::Here(_) | Home::Beside(_)) | None => {}
     }
     let (table, mode) = homes.adapt(catalog, label, table, plan)?;
     let creates = matches!(decide(catalog, &table, mode)?, Action::Aside { replaces: false })
         || table.database && catalog.admin().should_place_database(&table.schema).await;
     let present = catalog.get(table.name()).and_then(|present| present.with_layout(&present.schema()));
-    let layout = describe(&if creates { table.schema.clone() } else { present? }, node);
+    let schema = if creates { table.schema.clone() } else { present? };
+    let (layout, footprint) = (describe(&schema, node), Footprint::of(catalog, &schema, mode));
+    let current_rows = count_rows(catalog, table.name()).await;
     let was = describe(&before, node);
     let note = if table.name() != before.name() {
         Some(format!("renamed to {}", table.name()))
@@ -98,7 +119,13 @@ async fn plan_table(
     } else {
         None
     };
-    Ok(PlannedTable { creates, layout, note, ..planned })
+    Ok((PlannedTable { current_rows, creates, layout, note, ..planned }, footprint))
+}
+
+/// The number of rows of a table, which is 0 if it does not exist, and `None` if it is unavailable.
+pub(crate) async fn count_rows(catalog: &Catalog, name: &str) -> Option<u64> {
+    let Ok(table) = catalog.get(name) else { return Some(0) };
+    timeout(COUNT_WITHIN, table.count_rows()).await.ok()?.ok()
 }
 
 fn skipped(label: &str, reason: &str) -> PlannedTable {

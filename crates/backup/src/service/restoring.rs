@@ -10,7 +10,7 @@ use crate::error::BackupError;
 use crate::pending::{MarkerJournal, Pending, PendingRestore};
 use crate::reader::BackupReader;
 use crate::restore::{
-    NoJournal, PlannedTable, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
+    NoJournal, PlannedTable, Renaming, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
     restore_noting,
 };
 
@@ -50,6 +50,22 @@ impl Backups {
                 let backup_directory = own.directory_with(&name).await?;
                 let file = own.path_of(&name)?;
                 turn.bring(|| backup_directory.read(&name), file, &plan).await
+            })
+            .await;
+            self.record_restore(done)
+        })
+    }
+
+    /// Restores one table of a backup under another name, and changes no other table.
+    ///
+    /// # Errors
+    /// The same as for [`restore`](Self::restore); `Table` if the name is taken.
+    pub fn restore_as<'f>(self: &'f Arc<Self>, name: &'f str, renaming: Renaming) -> Boxed<'f, Restored> {
+        Box::pin(async move {
+            let (turn, name) = (self.begin("restore", name)?, name.to_owned());
+            let done = offload(&self.runtime, async move || {
+                let directory = turn.owner.directory_with(&name).await?;
+                renaming.restore(&turn.owner.catalog, || directory.read(&name), &turn.progress).await
             })
             .await;
             self.record_restore(done)

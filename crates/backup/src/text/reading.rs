@@ -89,6 +89,16 @@ pub fn records<R: BufRead>(
 }
 
 impl<R> Lines<'_, R> {
+    /// The attributes for which a CSV file has no column. A record that it replaces loses their values.
+    #[must_use]
+    pub fn missing_attributes(&self) -> Vec<&str> {
+        let Form::Csv(table) = &self.form else { return Vec::new() };
+        let is_missing =
+            |place| !table.columns.is_empty() && !table.columns.contains(&Column::Attribute(place));
+        let attributes = self.schema.attributes().iter().enumerate();
+        attributes.filter(|(place, _)| is_missing(*place)).map(|(_, attribute)| attribute.name()).collect()
+    }
+
     /// Warnings about the CSV rows read so far, such as an untyped column that mixes numbers and text.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {

@@ -1,5 +1,7 @@
 //! `mnemon ctl alarms` and `mnemon ctl alarm`: list, acknowledge and clear alarms.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 use mnemon_http::api::{Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms};
 
@@ -55,7 +57,7 @@ pub(super) fn list(listing: &ListOptions) -> Result<(), CliError> {
         show(*output, &found.entries, |entries| format_history(entries));
     } else {
         let found: Alarms = target.read("/api/v1/alarms")?;
-        show(*output, &found.alarms, |alarms| format_active(alarms));
+        show(*output, &found.alarms, |_| format_grouped(&found));
     }
     Ok(())
 }
@@ -78,6 +80,27 @@ pub(super) fn act(action: &Action) -> Result<(), CliError> {
         format!("{done}: {}\n", printable(format!("{} {}", answer.name, answer.subject).trim_end()))
     });
     Ok(())
+}
+
+/// Prints the incident in the place of its alarms.
+fn format_grouped(Alarms { alarms, incident }: &Alarms) -> String {
+    let Some(incident) = incident else { return format_active(alarms) };
+    let (parts, others): (Vec<_>, Vec<_>) =
+        alarms.iter().enumerate().partition(|(place, _)| incident.alarms.contains(place));
+    let since =
+        incident.since_s.map(|seconds| format!(" for {}", human_seconds(seconds))).unwrap_or_default();
+    let names = parts.iter().map(|(_, alarm)| match alarm.name.as_str() {
+        "table_unavailable" => alarm.name.clone(),
+        _ => format!("{} {}", alarm.name, alarm.subject).trim_end().to_owned(),
+    });
+    let mut lines = vec![format!("{} incident{since}: {}", incident.severity.as_str(), incident.text)];
+    lines.extend((!incident.tables.is_empty()).then(|| format!("  tables: {}", incident.tables.join(", "))));
+    lines.push(format!("  next step: {}", incident.next_step));
+    lines.extend(incident.commands.iter().map(|command| format!("    {command}")));
+    lines.push(format!("  alarms: {}", Vec::from_iter(BTreeSet::from_iter(names)).join(", ")));
+    let others = Vec::from_iter(others.into_iter().map(|(_, alarm)| alarm.clone()));
+    String::from_iter(lines.iter().map(|line| printable(line) + "\n"))
+        + &if others.is_empty() { String::new() } else { format_active(&others) }
 }
 
 fn format_active(alarms: &[Alarm]) -> String {

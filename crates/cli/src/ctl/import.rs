@@ -136,6 +136,16 @@ pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
     }
 }
 
+fn warn_of_cleared_values(target: &Target, table: &str, missing: &[&str]) {
+    let read = || target.read::<Table>(&format!("/api/v1/tables/{}", percent_encode(table)));
+    if !missing.is_empty() && !read().is_ok_and(|found| found.summary.rows == 0) {
+        let names = missing.join(", ");
+        note(&format!(
+            "warning: the file has no column for {names}; existing records with the same keys will lose these values"
+        ));
+    }
+}
+
 fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError> {
     let refused = |cause: BackupError| CliError::Refused(cause.to_string());
     let target = &wanted.target;
@@ -152,6 +162,9 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
     let input = BufReader::with_capacity(256 << 10, beginning.as_slice().chain(input));
     let mut lines =
         records(wanted.options(file, &beginning), &schema, is_database, input).map_err(refused)?;
+    if !is_database {
+        warn_of_cleared_values(target, table, &lines.missing_attributes());
+    }
     let path = format!("/api/v1/tables/{}/import", percent_encode(table));
     let (mut batch, mut count, mut done) = (Vec::new(), 0, Imported::default());
     let mut record = Vec::new();

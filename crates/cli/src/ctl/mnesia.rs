@@ -161,7 +161,7 @@ fn make_read_only(target: &Target, plan: &Plan) -> Result<(), CliError> {
 /// none.
 fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, CliError> {
     let is_planned = |name: &str| plan.tables.iter().any(|planned| planned.schema.name() == name);
-    let names = all_tables(target)?.into_iter().map(|found| found.name);
+    let names = all_tables(target)?.into_iter().map(|found| found.summary.name);
     let existing: Vec<String> = names.filter(|name| is_planned(name)).collect();
     if !existing.is_empty() && !replace {
         let names = existing.join(", ");

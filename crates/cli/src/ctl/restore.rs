@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use mnemon_backup::{Mode, PlannedTable, RestorePlan, Restored, table_of_label};
+use mnemon_backup::{Mode, PlannedTable, Renaming, RestorePlan, Restored, table_of_label};
 use mnemon_http::api::{Imported, Restore};
 use mnemon_table::database_number;
 
@@ -38,6 +38,10 @@ pub(super) struct RestoreArgs {
     /// Overrides the mode for one table; may be repeated.
     #[arg(long, value_name = "TABLE=MODE", value_parser = parse_table_mode)]
     table: Vec<(String, Mode)>,
+    /// Restores the one table of --tables under this name, beside the live one.
+    #[arg(long = "as", value_name = "NAME", requires = "tables",
+          conflicts_with_all = ["dry_run", "mode", "table", "at_next_start", "cancel"])]
+    new_name: Option<String>,
     /// Restores when the node next starts, before it serves clients.
     #[arg(long)]
     at_next_start: bool,
@@ -87,6 +91,9 @@ pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
 
 impl RestoreArgs {
     fn restore(&self, name: &str) -> Result<(), CliError> {
+        if let Some(new_name) = &self.new_name {
+            return self.restore_as(name, new_name);
+        }
         let Options { output, target } = &self.options;
         let plan = self
             .tables
@@ -117,6 +124,17 @@ impl RestoreArgs {
         show(*output, &restored, |restored| list_restored(restored, self.tables.as_deref(), &planned));
         check_complete(&planned, &restored)
     }
+
+    fn restore_as(&self, backup: &str, new_name: &str) -> Result<(), CliError> {
+        let Some([table]) = self.tables.as_deref() else {
+            return Err(CliError::Refused("--as needs exactly one table in --tables".to_owned()));
+        };
+        let renaming = Renaming { table: table.clone(), name: new_name.to_owned() };
+        let restored: Restored = done(&self.options.target, &path_of(backup, "restore-as"), &renaming)?;
+        let rows: u64 = restored.tables.iter().map(|table| table.rows).sum();
+        show(self.options.output, &restored, |_| format!("restored {table} as {new_name}; rows: {rows}\n"));
+        Ok(())
+    }
 }
 
 /// Fails if a selected table with rows had no place to go.
@@ -141,6 +159,7 @@ fn confirm() -> Result<(), CliError> {
 /// Every node has 16 databases, so listing the unused ones would hide the other tables.
 fn is_unused_database(planned: &PlannedTable) -> bool {
     planned.rows == 0
+        && (planned.current_rows == Some(0) || matches!(planned.mode, Mode::Keep | Mode::Skip))
         && !planned.creates
         && !planned.is_missing
         && database_number(table_of_label(&planned.name)).is_some()
@@ -148,15 +167,19 @@ fn is_unused_database(planned: &PlannedTable) -> bool {
 
 fn format_plan(planned: &[PlannedTable]) -> String {
     let rows = planned.iter().filter(|planned| !is_unused_database(planned)).map(|planned| {
-        let PlannedTable { name, rows, mode, creates, layout, note, .. } = planned.clone();
-        let action = if creates { "create".to_owned() } else { mode.to_string() };
-        vec![name, action, rows.to_string(), layout, note.unwrap_or_default()]
+        let PlannedTable { name, rows, current_rows, mode, creates, layout, note, .. } = planned.clone();
+        let action = if creates && current_rows == Some(0) { "create".to_owned() } else { mode.to_string() };
+        let erased = match mode {
+            Mode::Keep | Mode::Skip => "-".to_owned(),
+            Mode::Clear | Mode::Recreate => {
+                current_rows.map_or("unknown".to_owned(), |rows| rows.to_string())
+            }
+        };
+        vec![name, action, rows.to_string(), layout, erased, note.unwrap_or_default()]
     });
-    let clears = planned
-        .iter()
-        .any(|planned| is_unused_database(planned) && matches!(planned.mode, Mode::Clear | Mode::Recreate));
-    let footer = if clears { "Databases that are empty in the backup are cleared too.\n" } else { "" };
-    table(&["table", "action", "rows", "layout", "note"], rows) + footer
+    let warnings = planned.iter().filter_map(|planned| planned.warning.as_ref());
+    table(&["table", "action", "rows", "layout", "rows erased", "note"], rows)
+        + &String::from_iter(warnings.map(|warning| format!("warning: {warning}\n")))
 }
 
 /// Formats the result of a restore. `chosen` is the value of `--tables`; other tables are not listed as

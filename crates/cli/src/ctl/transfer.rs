@@ -4,6 +4,7 @@ mod size_check;
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -134,13 +135,18 @@ pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Writes a temporary file, and renames it to `file` when it is complete. Returns the result of `write`.
+/// Writes a temporary file, and renames it to `file` when it is complete. Returns the result of `write`. A new file is
+/// private to its owner.
 pub(super) fn write_file(
     file: &Path,
     write: impl FnOnce(&mut BufWriter<File>) -> Result<u64, CliError>,
 ) -> Result<u64, CliError> {
     let draft = temporary_path(file);
-    let mut out = BufWriter::new(File::create(&draft).map_err(file_error(file))?);
+    // A leftover draft would keep its mode.
+    drop(fs::remove_file(&draft));
+    let mode = mnemon_platform::files::mode_of(file).unwrap_or(0o600);
+    let created = File::options().write(true).create_new(true).mode(mode).open(&draft);
+    let mut out = BufWriter::new(created.map_err(file_error(file))?);
     let written = write(&mut out).and_then(|bytes| {
         out.flush()?;
         out.get_ref().sync_all()?;

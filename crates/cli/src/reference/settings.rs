@@ -41,10 +41,8 @@ fn the_tables_of_settings_are_made_from_the_flags() {
     let page = std::fs::read_to_string(&path).unwrap();
     let program = program();
     let serve = program.find_subcommand("serve").unwrap();
-    let made: String = page
-        .split_inclusive('\n')
-        .map(|line| row(serve, line).unwrap_or_else(|| line.to_owned()))
-        .collect();
+    let made: String =
+        page.split_inclusive('\n').map(|line| row(serve, line).unwrap_or_else(|| line.to_owned())).collect();
     if std::env::var_os("MNEMON_BLESS").is_some() {
         return std::fs::write(&path, made).unwrap();
     }

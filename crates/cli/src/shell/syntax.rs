@@ -27,6 +27,7 @@ const COMMANDS: &[&str] = &[
     "T.EXPLAIN table condition [LIMIT n] [REV]",
     "T.PLACE table (COPIES all|N|node[:storage],... | CONSISTENCY eventual | \
      PARTITIONS n COPIES n [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual])",
+    "T.PROTECT table on|off",
     "T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]",
     "T.READ table key [key ...]",
     "T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]",

@@ -77,8 +77,9 @@ fn the_documented_elixir_session_survives_a_node_kill() {
         cluster.node(2).banner()
     );
 
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/erlang.md"))
-        .expect("the page is there");
+    let page =
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/erlang.md"))
+            .expect("the page is there");
     let sessions = sessions(&page);
     let [before, after] = &*sessions else { panic!("two parts are expected: {sessions:?}") };
     let cookie = std::fs::read_to_string(place.join("cookie")).expect("it was written");

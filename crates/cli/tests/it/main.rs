@@ -39,6 +39,7 @@ mod layouts;
 mod libraries;
 mod manual;
 mod messages;
+mod mistakes;
 mod mnesia;
 mod mnesia_node;
 #[cfg(target_os = "linux")]

@@ -139,7 +139,11 @@ impl Health {
     fn whole_tables(&self, group: u32) -> Vec<String> {
         if group == MAIN {
             let is_in_main = |name: &String| {
-                self.catalog.directory().replica(name).is_ok_and(|table| table.id().slot() == Some(MAIN))
+                self.catalog.directory().replica(name).is_ok_and(|table| {
+                    // All sixteen databases exist, but few are used.
+                    let is_unused = table.is_database() && name != "db0" && table.recent_info().size == 0;
+                    table.id().slot() == Some(MAIN) && !is_unused
+                })
             };
             return self.catalog.directory().shared_names().into_iter().filter(is_in_main).collect();
         }

@@ -76,7 +76,7 @@ impl LsmTrees {
         if self.path.is_dir() {
             return Ok(());
         }
-        fs::create_dir_all(&self.path)?;
+        mnemon_platform::files::create_subdirectory(&self.path)?;
         self.path.canonicalize()?.parent().map_or(Ok(()), sync_directory)
     }
 

@@ -18,7 +18,11 @@ use crate::show::parse_limit;
 
 /// `GET /api/v1/alarms`
 pub(crate) async fn list(State(shared): State<Shared>) -> Response {
-    run_blocking(shared.node, |node| json(StatusCode::OK, &Alarms { alarms: current(node) })).await
+    let list = |node: &dyn MonitoredNode| {
+        let alarms = current(node);
+        json(StatusCode::OK, &Alarms { incident: super::incident::incident(&alarms), alarms })
+    };
+    run_blocking(shared.node, list).await
 }
 
 /// The active alarms. O(tables).

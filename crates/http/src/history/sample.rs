@@ -54,6 +54,7 @@ pub(super) struct Sample {
     pub(super) expired: u64,
     pub(super) evicted: u64,
     pub(super) processor_seconds: Option<f64>,
+    pub(super) cpu_wait_seconds: Option<f64>,
     pub(super) resident_bytes: Option<u64>,
     pub(super) descriptors: Option<usize>,
     pub(super) machine: Machine,
@@ -104,6 +105,7 @@ impl Sample {
             expired: removed.expired,
             evicted: removed.evicted,
             processor_seconds: system::cpu_seconds(),
+            cpu_wait_seconds: system::cpu_wait_seconds(),
             resident_bytes: system::resident_bytes(),
             descriptors: system::open_files(),
         };

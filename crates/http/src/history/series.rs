@@ -113,6 +113,13 @@ const TOTALS: &[Series] = &[
         Measure::Quantile(0.999, |of| Some(&of.latencies)),
     ),
     series(
+        "errors",
+        COMMANDS,
+        PER_SECOND,
+        "Error replies to Redis clients.",
+        Measure::Rate(|of| Some(of.counts.as_ref()?.errors as f64)),
+    ),
+    series(
         "hit_rate",
         COMMANDS,
         PERCENT,
@@ -347,6 +354,13 @@ const TOTALS: &[Series] = &[
         PERCENT,
         "CPU usage of the node; 100 % is one core.",
         Measure::Rate(|of| Some(of.processor_seconds? * 100.0)),
+    ),
+    series(
+        "cpu_wait",
+        NODE,
+        PERCENT,
+        "Time that the node's threads waited for a CPU; 100 % is one thread that always waits.",
+        Measure::Rate(|of| Some(of.cpu_wait_seconds? * 100.0)),
     ),
     series(
         "descriptors",

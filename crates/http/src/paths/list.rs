@@ -59,7 +59,7 @@ fn node_routes() -> Vec<Entry> {
             .query(&[LIMIT, AFTER])
             .answers::<api::Clients>(),
         show("/api/v1/audit", Viewer, audit::list)
-            .with_summary("The audit log of changes made over HTTP on any node.")
+            .with_summary("The audit log of changes made on any node.")
             .query(&[LIMIT])
             .answers::<api::Audit>(),
         show("/api/v1/metrics/series", Viewer, history::names)
@@ -189,6 +189,10 @@ fn backup_routes() -> Vec<Entry> {
             .with_summary("Restores all or some tables of a backup.")
             .request_body::<api::Restore>()
             .answers::<Job>(),
+        act("/api/v1/backups/{name}/restore-as", Admin, "restore", backups::restore_as)
+            .with_summary("Restores one table of a backup under another name.")
+            .request_body::<mnemon_backup::Renaming>()
+            .answers::<Job>(),
         act("/api/v1/backups/{name}/plan", Operator, "", backups::plan)
             .with_summary("Describes what a restore would do with each table.")
             .request_body::<api::Restore>()
@@ -312,6 +316,7 @@ fn process_routes() -> Vec<Entry> {
             .answers::<api::ProcessDetails>(),
         act("/api/v1/processes/{pid}/end", Operator, "end the process", processes::end)
             .with_summary("Kills a process. Its supervisor restarts it.")
+            .query(&[NODE])
             .request_body::<api::EndProcess>()
             .answers::<api::EndedProcess>(),
     ]

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_backup::{BackupError, BackupReport, Backups, RestorePlan, Restored, Scope};
+use mnemon_backup::{BackupError, BackupReport, Backups, Renaming, RestorePlan, Restored, Scope};
 
 use super::Node;
+use crate::audit::audited;
 use crate::spans;
 
 impl Node {
@@ -62,7 +63,21 @@ impl Node {
     /// # Errors
     /// Same as [`Backups::restore`].
     pub async fn restore(&self, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
-        spans::slow("restore", None, self.backups().restore(name, plan)).await
+        audited(&self.0.catalog, "restore", name, self.backups().restore(name, plan)).await
+    }
+
+    /// Restores one table of a backup as a new table named `new_name`, and changes no other table.
+    ///
+    /// # Errors
+    /// Same as [`Backups::restore_as`].
+    pub async fn restore_as(
+        &self,
+        backup: &str,
+        table: &str,
+        new_name: &str,
+    ) -> Result<Restored, BackupError> {
+        let renaming = Renaming { table: table.to_owned(), name: new_name.to_owned() };
+        audited(&self.0.catalog, "restore_as", new_name, self.backups().restore_as(backup, renaming)).await
     }
 
     /// Restores a backup from a file at any path.
@@ -70,7 +85,8 @@ impl Node {
     /// # Errors
     /// Same as [`Backups::restore_file`].
     pub async fn restore_file(&self, file: &Path, plan: RestorePlan) -> Result<Restored, BackupError> {
-        spans::slow("restore", None, self.backups().restore_file(file, plan)).await
+        let name = file.display().to_string();
+        audited(&self.0.catalog, "restore_file", &name, self.backups().restore_file(file, plan)).await
     }
 
     /// Returns the backup manager, which lists, verifies and removes backups and reports metrics.

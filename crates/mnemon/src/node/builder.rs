@@ -117,6 +117,18 @@ impl NodeBuilder {
         Self(self.0.backup_keep(count))
     }
 
+    /// Keeps scheduled backups for at least this long, even if there are more than
+    /// [`backup_keep`](Self::backup_keep). Default: zero.
+    pub fn backup_keep_for(self, age: Duration) -> Self {
+        Self(self.0.backup_keep_for(age))
+    }
+
+    /// Lets the Unix group of the data and backup directories read them and their new files. By default, only the
+    /// owner can.
+    pub fn group_access(self, is_allowed: bool) -> Self {
+        Self(self.0.group_access(is_allowed))
+    }
+
     /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
     /// Default: [`Scope::Node`].
     pub fn backup_scope(self, scope: Scope) -> Self {

@@ -1,6 +1,7 @@
 //! Adds and drops the indexes of existing tables.
 
-use crate::{Error, IndexSpec, Node, spans};
+use crate::audit::audited;
+use crate::{Error, IndexSpec, Node};
 
 impl Node {
     /// Adds an index while the table stays in use, and returns when the index is ready. O(n log n), on a
@@ -11,7 +12,8 @@ impl Node {
     /// duplicate index.
     pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("add_index", Some(table), self.0.catalog.admin().add_table_index(table, attribute)).await
+        audited(&self.0.catalog, "add_index", table, self.0.catalog.admin().add_table_index(table, attribute))
+            .await
     }
 
     /// Like [`add_index`](Self::add_index), for a [unique index](crate::TableBuilder::unique). It replaces a plain
@@ -21,9 +23,10 @@ impl Node {
     /// Same as `add_index`, and [`Error::Duplicate`] if two records already have the same values.
     pub async fn add_unique_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow(
+        audited(
+            &self.0.catalog,
             "add_index",
-            Some(table),
+            table,
             self.0.catalog.admin().add_index(table, IndexSpec::new(attribute, true)),
         )
         .await
@@ -35,6 +38,12 @@ impl Node {
     /// [`Error::NoTable`], [`Error::NoIndex`].
     pub async fn drop_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        spans::slow("drop_index", Some(table), self.0.catalog.admin().del_table_index(table, attribute)).await
+        audited(
+            &self.0.catalog,
+            "drop_index",
+            table,
+            self.0.catalog.admin().del_table_index(table, attribute),
+        )
+        .await
     }
 }

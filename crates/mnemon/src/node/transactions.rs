@@ -88,7 +88,12 @@ impl Node {
     {
         budget::consume().await;
         let work = pin!(self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))));
-        spans::traced("transaction", || None, work).await
+        spans::timed(
+            spans::Operation { name: "transaction", scope: spans::Scope::Node(&self.0.catalog) },
+            None,
+            work,
+        )
+        .await
     }
 
     /// Like Mnesia's `sync_transaction`: returns once every reachable node has synced the writes to fully

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Node;
+use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::fields_of;
 use crate::layout::{Layout, fits, order_of, unknown_attributes, with_fields};
@@ -150,7 +151,8 @@ where
         })?;
         Ok(target.write(&new)?)
     };
-    catalog.admin().transform_from(old, schema, change).await.map(drop)
+    let name = old.name().to_owned();
+    audited(catalog, "transform", &name, catalog.admin().transform_from(old, schema, change)).await.map(drop)
 }
 
 /// Returns `old` with its attributes replaced by the fields of `T`.

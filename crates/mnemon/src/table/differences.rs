@@ -6,6 +6,8 @@ use std::sync::Arc;
 use mnemon_table::schema::{Consistency, Placement, Schema, durability_text};
 use mnemon_table::{Catalog, LayoutChange, TableError as Error};
 
+use crate::audit::audited;
+
 /// A table setting that [`Node::open_or_create`](crate::Node::open_or_create) does not change by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -184,16 +186,29 @@ pub(super) async fn apply(
             storage: Some(source(Setting::Storage).storage()),
             ..LayoutChange::default()
         };
-        catalog.admin().change_layout(name, change).await?;
+        audited(catalog, "place_table", name, catalog.admin().change_layout(name, change)).await?;
     } else if differs(Setting::Storage) {
-        catalog.admin().change_table_storage(name, definition.storage(), definition.durability()).await?;
+        audited(
+            catalog,
+            "change_table_storage",
+            name,
+            catalog.admin().change_table_storage(name, definition.storage(), definition.durability()),
+        )
+        .await?;
     }
     if differs(Setting::MaxEntries) || differs(Setting::MaxBytes) {
         let bounds = (source(Setting::MaxEntries).max_entries(), source(Setting::MaxBytes).max_bytes());
-        catalog.admin().change_table_bounds(name, bounds.0, bounds.1).await?;
+        audited(catalog, "set_bounds", name, catalog.admin().change_table_bounds(name, bounds.0, bounds.1))
+            .await?;
     }
     if differs(Setting::Access) {
-        catalog.admin().change_table_access_mode(name, definition.access()).await?;
+        audited(
+            catalog,
+            "set_access",
+            name,
+            catalog.admin().change_table_access_mode(name, definition.access()),
+        )
+        .await?;
     }
     Ok(())
 }

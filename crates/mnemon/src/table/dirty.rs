@@ -39,6 +39,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `read`.
     pub fn dirty_read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
+        self.count_access(|| self.keys().term(key));
         match self.keys().row(&self.table, key)? {
             Some(row) => self.codec.first(&self.table, &row),
             None => self.check_key(&self.keys().term(key)?).map(|()| None),

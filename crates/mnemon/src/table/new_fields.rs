@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::opening::with_collations_of;
+use crate::audit::audited;
 use crate::field_info::fields_of;
 use crate::layout::Layout;
 use crate::shape::sample_with_fields;
@@ -52,7 +53,14 @@ where
         // The existing attributes may have fields that `T` does not know, so they are copied unchanged.
         Ok(Record::new(record.iter().chain(extended.as_ref().iter().skip(arity)))?)
     };
-    let refusal = match catalog.admin().transform_from(old.clone(), schema.clone(), append).await {
+    let refusal = match audited(
+        catalog,
+        "add_fields",
+        old.name(),
+        catalog.admin().transform_from(old.clone(), schema.clone(), append),
+    )
+    .await
+    {
         Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
         done => return done.map(drop),
     };
@@ -60,7 +68,9 @@ where
         defaults?.into_iter().map(|default| default.map(Column::Constant)).collect();
     let defaults = defaults.ok_or(refusal)?;
     let reshape = Reshape((0..=u16::MAX).take(old.arity()).map(Column::Old).chain(defaults).collect());
-    catalog.admin().reshape_table(old.clone(), schema, reshape).await.map(drop)
+    audited(catalog, "add_fields", old.name(), catalog.admin().reshape_table(old.clone(), schema, reshape))
+        .await
+        .map(drop)
 }
 
 fn layouts<T: DeserializeOwned>(old: &Schema, new: &Schema) -> Result<(Layout, Layout), Error> {

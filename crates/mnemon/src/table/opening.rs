@@ -12,10 +12,10 @@ use super::Table;
 use super::differences::{self, OnDifference, Setting};
 use super::migrations::{self, Migration};
 use super::new_fields::add_fields;
+use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::FieldInfo;
 use crate::layout::{Layout, LayoutMismatch, order_of, unknown_attributes};
-use crate::spans;
 
 /// The parts of a definition that matter only if the table exists.
 #[derive(Default)]
@@ -76,7 +76,7 @@ where
     }
     add_indexes(catalog, definition, &schema).await?;
     if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
-        catalog.admin().change_table_ttl(name, Some(ttl)).await?;
+        audited(catalog, "set_ttl", name, catalog.admin().change_table_ttl(name, Some(ttl))).await?;
     }
     if options.on_difference == OnDifference::Apply {
         differences::apply(catalog, (definition, &schema), &std::mem::take(&mut differences)).await?;
@@ -141,13 +141,21 @@ async fn remove_undeclared(
     mut table: Schema,
 ) -> Result<Schema, Error> {
     for index in undeclared_unique_indexes(definition, &table) {
-        match catalog.admin().del_table_index(table.name(), &index.name).await {
+        match audited(
+            catalog,
+            "drop_index",
+            table.name(),
+            catalog.admin().del_table_index(table.name(), &index.name),
+        )
+        .await
+        {
             Ok(()) | Err(Error::NoIndex { .. }) => table = table.alter().unindex(&index.name).build()?,
             Err(error) => return Err(error),
         }
     }
     if definition.ttl_ms().is_none() && table.ttl_ms().is_some() {
-        catalog.admin().change_table_ttl(table.name(), None).await?;
+        audited(catalog, "set_ttl", table.name(), catalog.admin().change_table_ttl(table.name(), None))
+            .await?;
     }
     Ok(table)
 }
@@ -164,7 +172,9 @@ async fn add_indexes(catalog: &Arc<Catalog>, definition: &Schema, table: &Schema
         if !collations.is_empty() {
             catalog.admin().change_collations(table.name(), &collations).await?;
         }
-        match catalog.admin().add_index(table.name(), index).await {
+        match audited(catalog, "add_index", table.name(), catalog.admin().add_index(table.name(), index))
+            .await
+        {
             Ok(()) | Err(Error::IndexExists { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -202,7 +212,7 @@ pub(super) fn with_collations_of(definition: &Schema, schema: &Schema, first: us
 /// Same as [`Catalog::create`].
 pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
-    match spans::slow("create", Some(&name), catalog.admin().create_anywhere(schema)).await? {
+    match audited(catalog, "create", &name, catalog.admin().create_anywhere(schema)).await? {
         Some(table) => Ok(table),
         None => catalog.open(&name).await,
     }

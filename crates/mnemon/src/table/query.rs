@@ -141,7 +141,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 }
             }
         });
-        self.traced(operation, work).await
+        self.traced_from_start(operation, work).await
     }
 
     /// Parses a query in the match language described in `docs/reference/match.md`.
@@ -204,7 +204,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             };
             skipping.end().map(|()| sum)
         });
-        self.traced("fold", work).await
+        self.traced_from_start("fold", work).await
     }
 
     /// Returns all records as a stream, which holds only one page of them in memory. It reads a snapshot of each

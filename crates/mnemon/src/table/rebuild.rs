@@ -7,9 +7,9 @@ use mnemon_table::{Object, TableError as Error};
 use mnemon_term::{Collation, RecordRef, TermRef};
 
 use super::{Difference, Setting, Table};
+use crate::audit::audited;
 use crate::encoded::Encoded;
 use crate::layout::Layout;
-use crate::spans;
 
 impl<T> Table<T> {
     /// Sorts the table's key and indexes in the order of their Rust types, if they are not. That is so if an older version
@@ -32,7 +32,7 @@ impl<T> Table<T> {
         if stale.is_empty() {
             return Ok(());
         }
-        spans::slow("rebuild", Some(&name), catalog.admin().change_collations(&name, &stale)).await
+        audited(&catalog, "rebuild", &name, catalog.admin().change_collations(&name, &stale)).await
     }
 
     /// Reports the attributes whose searches scan until the table is rebuilt.

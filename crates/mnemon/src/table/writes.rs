@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::rebuild::check_unique_values;
 use super::{Table, delete_op, removed, to_ms};
+use crate::audit::audited;
 use crate::encoded::Encoded;
 use crate::{Transaction, budget};
 
@@ -160,6 +161,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "del")]
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         budget::consume().await;
+        self.count_access(|| self.keys().term(key));
         let delete = || async {
             let version = self.version();
             if let Some(rows) = version.here() {
@@ -207,6 +209,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         by: i64,
     ) -> Result<i64, Error> {
         budget::consume().await;
+        self.count_access(|| self.keys().term(key));
         let update = || async {
             let (version, place, key) = (self.version(), self.place_of(attribute)?, self.keys().term(key)?);
             self.check_key(&key)?;
@@ -219,17 +222,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Deletes all records and returns their number. Their memory is freed without blocking writers.
     ///
     /// # Errors
-    /// [`Error::ReadOnly`].
+    /// [`Error::ReadOnly`], [`Error::Protected`].
     #[doc(alias = "truncate")]
     #[doc(alias = "delete_all")]
     pub async fn clear(&self) -> Result<u64, Error> {
         budget::consume().await;
-        let work = pin!(async move { self.table.clear().await });
-        self.traced("clear", work).await
+        audited(&*self.catalog()?, "clear", &self.name(), self.table.clear()).await
     }
 
     pub(crate) async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
         budget::consume().await;
+        self.count_access(|| self.encode(value)?.key());
         let put = || async {
             let (version, encoded) = (self.version(), self.encode(value)?);
             if self.has_stale_unique_index(&encoded) {

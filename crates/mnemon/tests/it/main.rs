@@ -23,6 +23,7 @@ mod lifecycle;
 mod line;
 mod locks;
 mod migrations;
+mod mistakes;
 mod mixed_versions;
 mod nodes;
 mod partitioned;

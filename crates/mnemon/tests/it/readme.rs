@@ -4,6 +4,7 @@ const PAGES: &[(&str, &str)] = &[
     ("README.md", include_str!("../../../../README.md")),
     ("docs/tutorials/embedding.md", include_str!("../../../../docs/tutorials/embedding.md")),
     ("docs/how-to/deploying.md", include_str!("../../../../docs/how-to/deploying.md")),
+    ("docs/tutorials/rust-cluster.md", include_str!("../../../../docs/tutorials/rust-cluster.md")),
 ];
 
 const EXAMPLES: &[&str] = &[
@@ -15,6 +16,7 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/counter.rs"),
     include_str!("../../examples/service/main.rs"),
     include_str!("../../examples/service/app.rs"),
+    include_str!("../../examples/service/records.rs"),
 ];
 
 /// Marks lines of the example that a page omits.

@@ -34,7 +34,8 @@ enum Phase {
 pub(super) fn begin(path: &Path, draft: &Path) -> Result<PathBuf, NodeError> {
     let mut numbers = (1_u32..).map(|number| format!("{ASIDE}-{number}"));
     let name = numbers.find(|name| !path.join(name).exists()).expect("some number is free");
-    fs::create_dir(path.join(&name)).map_err(failed("make", &path.join(&name)))?;
+    mnemon_platform::files::create_subdirectory(&path.join(&name))
+        .map_err(failed("make", &path.join(&name)))?;
     mark(path, Phase::Aside, &name)?;
     finish(path, draft, Phase::Aside, &name)
 }

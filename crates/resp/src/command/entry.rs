@@ -66,6 +66,8 @@ pub(crate) mod flag {
     /// The command has constant cost although Redis does not flag it as fast, so its latency is sampled like
     /// that of a fast command. `COMMAND` does not list this flag.
     pub(crate) const CONSTANT_COST: u32 = 1 << 15;
+    /// The command is recorded in the audit log; for `EXEC`, those of its commands that are. `COMMAND` does not list this flag.
+    pub(crate) const AUDITED: u32 = 1 << 18;
 }
 
 /// A command's family, which determines its source file, group and category.

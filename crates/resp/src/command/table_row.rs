@@ -207,8 +207,8 @@ fn finish_count(table: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -
 
 /// `T.CLEAR table`: returns the number of records deleted.
 pub(super) fn clear<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    planned(
-        record::writable_table(context, arg(args, 1))
-            .map(|table| Plan::One(Target::Table(table), Op::Clear, finish_count)),
-    )
+    planned(record::writable_table(context, arg(args, 1)).and_then(|table| {
+        table.check_unprotected().map_err(|refusal| error_reply::from_table_error(&refusal))?;
+        Ok(Plan::One(Target::Table(table), Op::Clear, finish_count))
+    }))
 }

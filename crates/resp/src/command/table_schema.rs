@@ -222,6 +222,15 @@ pub(super) fn set_access(context: &Context<'_>, args: Args<'_>) -> Result<Schema
     Ok(change(context, |catalog| async move { catalog.admin().change_table_access_mode(&name, mode).await }))
 }
 
+/// `T.PROTECT table on|off`
+pub(super) fn protect(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
+    let (name, is_on) = (text(args, 1), is("on", arg(args, 2)));
+    if !is_on && !is("off", arg(args, 2)) {
+        return Err(Answer::error("ERR usage: T.PROTECT table on|off"));
+    }
+    Ok(change(context, |catalog| async move { catalog.admin().change_protection(&name, is_on).await }))
+}
+
 /// `T.TTL table ms|none`
 pub(super) fn set_ttl(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (name, value) = (text(args, 1), arg(args, 2));
@@ -458,6 +467,7 @@ fn describe(table: &Table, placement: &Placement) -> Vec<(Reply, Reply)> {
         ("disc_bytes", optional(info.disc_bytes)),
         ("expiring", number(info.expiring as u64)),
         ("subscribers", number(info.subscribers as u64)),
+        ("protected", number(schema.is_protected().into())),
         ("unique", indexes(true)),
     ];
     let annotation = schema.annotation().map(|text| ("annotation", Reply::bulk(text)));

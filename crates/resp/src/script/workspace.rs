@@ -10,6 +10,7 @@ use std::time::Duration;
 use mnemon_channels::Kind;
 use mnemon_script::{ScriptError, Stop};
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
+use mnemon_table::diagnostics::PendingAudit;
 use mnemon_table::{Contender, Table, TableError};
 use tokio::runtime::Handle;
 
@@ -195,7 +196,15 @@ impl<'h> Workspace<'h> {
                 Some(_) => {}
             }
         }
-        self.forbidden(command, args).unwrap_or_else(|| self.run_allowed(command, args))
+        self.forbidden(command, args).unwrap_or_else(|| {
+            if self.is_script && command.has(flag::AUDITED) {
+                // The commit comes later, and may fail.
+                let what = crate::session::auditing::describe(command, args, self.selected());
+                PendingAudit::begin(&self.host.catalog, self.base.user.name(), "a script", what)
+                    .end("started");
+            }
+            self.run_allowed(command, args)
+        })
     }
 
     /// Runs a command that its session has already admitted and found to be a plan on the selected database.

@@ -53,6 +53,7 @@ const BLIND_WRITES: &[&str] = &[
     "t.addindex",
     "t.delindex",
     "t.access",
+    "t.protect",
     "t.ttl",
     "t.bounds",
     "t.transform",

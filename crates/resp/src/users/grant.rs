@@ -108,7 +108,7 @@ impl FromStr for UserSpec {
         }
         let mut grants = Vec::new();
         while let Some(rights) = parts.next() {
-            let (read, write) = match rights {
+            let (read, write) = match rights.to_ascii_lowercase().as_str() {
                 "r" => (true, false),
                 "w" => (false, true),
                 "rw" => (true, true),

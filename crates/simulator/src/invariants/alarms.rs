@@ -126,7 +126,7 @@ async fn last_cleared_ms(cluster: &Cluster, table: &str) -> u64 {
 pub(crate) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
-        if let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(ANSWER_WITHIN, asked).await
+        if let Ok(Ok(Alarms { alarms, .. })) = tokio::time::timeout(ANSWER_WITHIN, asked).await
             && alarms.iter().any(&matches)
         {
             return true;

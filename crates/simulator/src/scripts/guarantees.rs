@@ -138,7 +138,7 @@ async fn check_afterwards(cluster: &Rc<Cluster>, cell: &Cell) {
 
 async fn acknowledge_losses(cluster: &Cluster) {
     sleep(Duration::from_secs(4)).await;
-    let Alarms { alarms } =
+    let Alarms { alarms, .. } =
         http::get(cluster, OBSERVER, "/api/v1/alarms").await.expect("the observer replies");
     for alarm in alarms.iter().filter(|alarm| alarm.name == "data_lost") {
         let body = json!({"name": alarm.name, "subject": alarm.subject});

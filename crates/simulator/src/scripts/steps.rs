@@ -32,7 +32,7 @@ pub(super) async fn retry(cluster: &Rc<Cluster>, command: &str) -> String {
 
 /// The sorted names of the tables that have a `table_unavailable` alarm.
 pub(super) async fn unavailable_tables(cluster: &Cluster) -> Vec<String> {
-    let Alarms { alarms } =
+    let Alarms { alarms, .. } =
         http::get(cluster, OBSERVER, "/api/v1/alarms").await.expect("the observer replies");
     let alarms = alarms.into_iter().filter(|alarm| alarm.name == "table_unavailable");
     let mut tables = Vec::from_iter(alarms.map(|alarm| alarm.subject));

@@ -13,6 +13,7 @@ pub(super) mod reservation;
 
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::{CommitResult, IndexId, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
 use super::Admin;
@@ -139,7 +140,7 @@ impl Admin {
     /// a partition or database that has lost all its replicas, this recreates it, empty.
     ///
     /// # Errors
-    /// `NoTable`; `Unsupported` for other databases and partitions; `NoQuorum` if the table or one of its
+    /// `NoTable`; `Protected`; `Unsupported` for other databases and partitions; `NoQuorum` if the table or one of its
     /// partitions is unavailable; `DiscFull`, `Store`: the table is unchanged.
     pub fn drop_table<'f>(&'f self, name: &'f str) -> Boxed<'f, ()> {
         Box::pin(async move {
@@ -164,6 +165,13 @@ impl Admin {
             if self.directory().is_replicated(name) {
                 // Catch up with the main group, because another node may have just moved the table.
                 self.groups().main(name)?.read().await?;
+            }
+            // The mark of a lost table cannot be removed.
+            if let Some(table) = self.directory.get(name).ok().filter(|_| !self.directory().is_lost(name)) {
+                if table.is_remote() && self.router.has_level(FormatLevel::PROTECTED_TABLES) {
+                    self.refresh_schema(name).await;
+                }
+                table.check_unprotected()?;
             }
             match self.directory().placeholder_named(name) {
                 Some(placeholder) if database_number(name).is_none() => {

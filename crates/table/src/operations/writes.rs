@@ -186,11 +186,21 @@ impl TableVersion {
         self.follow(sum, request, Reply::count).await
     }
 
+    /// Checks that the table may be dropped, cleared or restored. That is the only way to repair a damaged one.
+    ///
+    /// # Errors
+    /// `Protected`.
+    pub fn check_unprotected(&self) -> Result<(), TableError> {
+        let is_refused = self.schema().is_protected() && self.damage().is_none();
+        if is_refused { Err(TableError::Protected(self.name())) } else { Ok(()) }
+    }
+
     /// Deletes all records. O(shards); memory is freed without blocking writers.
     ///
     /// # Errors
-    /// `ReadOnly`, `NoTable`.
+    /// `ReadOnly`, `Protected`, `NoTable`.
     pub async fn clear(&self) -> Result<u64, TableError> {
+        self.check_unprotected()?;
         let cleared = if let Some(catalog) = self.cross_group_catalog() {
             catalog.clear_partitions(self.owner()).await
         } else if let Some(rows) = self.here() {

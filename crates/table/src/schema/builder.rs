@@ -50,6 +50,7 @@ impl SchemaBuilder {
             reshaped_by: None,
             collations: Vec::new(),
             lock_epoch: None,
+            is_protected: false,
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -115,6 +116,13 @@ impl SchemaBuilder {
 
     pub(crate) fn lock_epoch(mut self, epoch: Option<u64>) -> Self {
         self.definition.lock_epoch = epoch;
+        self
+    }
+
+    /// See [`Schema::is_protected`]. Programs use `Node::set_protected`, which checks the cluster's format level.
+    #[doc(hidden)]
+    pub fn protected(mut self, is_protected: bool) -> Self {
+        self.definition.is_protected = is_protected;
         self
     }
 

@@ -65,6 +65,8 @@ pub(crate) struct Definition {
     pub(crate) collations: Vec<Collation>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lock_epoch: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_protected: bool,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }

@@ -7,7 +7,7 @@ use super::definition::Definition;
 use super::{AccessMode, Schema};
 use crate::TableError;
 
-/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation and lock epoch.
+/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation, lock epoch and protection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
@@ -19,11 +19,14 @@ pub(crate) struct Settings {
     load_order: i32,
     annotation: Option<String>,
     lock_epoch: Option<u64>,
+    is_protected: bool,
 }
 
 impl Schema {
     pub(crate) fn settings(&self) -> Settings {
-        let Definition { access, ttl_ms, max_entries, max_bytes, load_order, lock_epoch, .. } = self.0;
+        let Definition {
+            access, ttl_ms, max_entries, max_bytes, load_order, lock_epoch, is_protected, ..
+        } = self.0;
         let (indexes, annotation) = (self.index_ids().to_vec(), self.0.annotation.clone());
         Settings {
             indexes,
@@ -35,6 +38,7 @@ impl Schema {
             load_order,
             annotation,
             lock_epoch,
+            is_protected,
         }
     }
 
@@ -57,6 +61,7 @@ impl Schema {
             load_order,
             annotation,
             lock_epoch,
+            is_protected,
         } = settings;
         Self::try_from(Definition {
             indexes,
@@ -68,6 +73,7 @@ impl Schema {
             load_order,
             annotation,
             lock_epoch,
+            is_protected,
             version,
             ..self.0.clone()
         })

@@ -47,7 +47,7 @@ fn swap_rows(one: usize, other: usize) -> TableOp<'static> {
 }
 
 /// Increments a counter, which reveals commits that are applied twice or to the wrong rows.
-fn count(place: usize, number: u64) -> TableOp<'static> {
+pub(super) fn count(place: usize, number: u64) -> TableOp<'static> {
     let key = number.to_be_bytes().to_vec().into();
     TableOp { table: TABLES[place], op: Op::Increment { key, by: 1 } }
 }

@@ -2,7 +2,7 @@
 
 use mnemon_testkit::Seed;
 
-use super::exchanging::{TABLES, all, commit, filled, start};
+use super::exchanging::{TABLES, all, commit, count, filled, start};
 use super::*;
 
 const ROWS: u64 = 20;
@@ -70,4 +70,46 @@ fn a_checkpoint_on_a_full_disc_frees_what_was_deleted_and_then_writes_the_rest()
     assert_eq!(rows(&again), rows(&node));
     assert!(again.store().copy(TABLES[2]).is_err());
     assert_eq!(all(&again)[..1], all(&node)[..1]);
+}
+
+#[test]
+fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_not_fit() {
+    let seed = Seed::of("dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_not_fit");
+    for round in 0..12 {
+        let mut random = seed.random(round);
+        let mut fill = |node: &Node, place: usize| {
+            for number in 100..100 + 2 * ROWS {
+                let body: Vec<u8> = (0..ROW_BYTES).map(|_| random.next() as u8).collect();
+                let (key, expiry, when) = (number.to_be_bytes().to_vec().into(), Expiry::Never, When::Always);
+                let op = Op::Put { key, body: body.into(), expiry, when, over_bytes_only: false };
+                commit(node, vec![TableOp { table: TABLES[place], op }]);
+            }
+        };
+        let disc = FaultyDisc::new();
+        let mut node = filled(&disc);
+        node.directory.keep_reserve(4_096);
+        fill(&node, 0);
+        node.perform(&Step::Maintain).unwrap();
+        // Counters reveal a commit that is applied twice, or not at all.
+        commit(&node, vec![count(0, 1), count(1, 1)]);
+        fill(&node, 2);
+        commit(&node, vec![count(0, 1)]);
+        node.local.change_schema(&SchemaChange::Drop { table: TABLES[2] }).ready().unwrap().unwrap();
+        node.sync();
+        wait_for_preparer(&node, &disc);
+        let (expected, log_from) = (all(&node), node.directory.manifest().log_from);
+        disc.set_capacity(Some(used(&disc)));
+        if round > 0 {
+            disc.fail_at(disc.steps() + random.below(60), Fault::Stop);
+        }
+        drop(node.perform(&Step::Maintain));
+        assert!(round > 0 || node.directory.manifest().log_from > log_from + 2 * ROWS, "the log is kept");
+        let after = disc.restart(if round % 2 == 0 { Fate::Kept } else { Fate::Torn(round) });
+        after.set_capacity(None);
+        let again = start(&after).unwrap();
+        assert_eq!(all(&again), expected, "round {round}");
+        commit(&again, vec![count(0, 1)]);
+        again.sync();
+        assert_eq!(all(&start(&after.restart(Fate::Lost)).unwrap()), all(&again), "round {round}");
+    }
 }

@@ -73,6 +73,9 @@ impl Admin {
             }
             Alteration::Annotation { old, new } => self.replace_annotation(name, old, new).await?,
             Alteration::LockEpoch { old, new } => self.replace_lock_epoch(name, *old, *new).await?,
+            Alteration::Protection(is_on) => {
+                self.change_setting(name, |schema| schema.protected(*is_on)).await?
+            }
             Alteration::Collations(collations) => self.collate_in_place(name, collations).await?,
             Alteration::Placed(placement) => self.record_placement(name, placement).await?,
             Alteration::Reshape { source, schema, columns } => {

@@ -93,6 +93,18 @@ impl Admin {
         })
     }
 
+    /// Marks a table as [protected](Schema::is_protected), or removes the mark.
+    ///
+    /// # Errors
+    /// `NoTable`; `NeedsUpgrade`.
+    pub fn change_protection<'f>(&'f self, name: &'f str, is_on: bool) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.router.require_level(FormatLevel::PROTECTED_TABLES).await?;
+            let here = Box::pin(self.change_setting(name, move |schema| schema.protected(is_on)));
+            self.alter_anywhere(name, Alteration::Protection(is_on), here).await
+        })
+    }
+
     /// Replaces a table's [lock epoch](Schema::lock_epoch) if it equals `old`.
     ///
     /// # Errors

@@ -20,9 +20,13 @@ impl Admin {
                 .placement(Placement::Local)
                 .build();
         };
+        let is_protected =
+            schema.is_protected() && self.router.has_level(mnemon_control::FormatLevel::PROTECTED_TABLES);
+        let fitted = fitted.protected(is_protected);
         let copies = match (schema.placement(), schema.placement().named_nodes()) {
             (Placement::Count(copies), _) => usize::from(*copies),
             (_, Some(names)) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
+            _ if is_protected != schema.is_protected() => return fitted.build(),
             _ => return Ok(schema.clone()),
         };
         let copies = u16::try_from(copies.min(nodes.len()).max(1)).unwrap_or(u16::MAX);

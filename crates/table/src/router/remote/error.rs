@@ -34,6 +34,7 @@ impl TableError {
         match self {
             Self::NoTable(table)
             | Self::ReadOnly(table)
+            | Self::Protected(table)
             | Self::Transforming(table)
             | Self::NoCopy { table, .. }
             | Self::BadRecord { table, .. }
@@ -100,6 +101,7 @@ pub enum RemoteError {
     Disc(String),
     Duplicate(String),
     SearchTooLarge(usize),
+    Protected,
 }
 
 impl From<TableError> for RemoteError {
@@ -111,6 +113,7 @@ impl From<TableError> for RemoteError {
             TableError::BadRecord { cause, .. } => Self::BadRecord(cause),
             TableError::BadQuery(cause) => Self::BadQuery(cause),
             TableError::ReadOnly(_) => Self::ReadOnly,
+            TableError::Protected(_) => Self::Protected,
             TableError::Loading { percent, .. } => Self::Loading(percent),
             TableError::NotLoaded { cause, .. } => Self::NotLoaded(cause),
             TableError::Damaged { cause, .. } => Self::Damaged(cause),
@@ -153,6 +156,7 @@ impl RemoteError {
             Self::BadRecord(cause) => TableError::BadRecord { table, cause },
             Self::BadQuery(cause) => TableError::BadQuery(cause),
             Self::ReadOnly => TableError::ReadOnly(table),
+            Self::Protected => TableError::Protected(table),
             Self::Loading(percent) => TableError::Loading { table, percent },
             Self::NotLoaded(cause) => TableError::NotLoaded { table, cause },
             Self::Damaged(cause) => TableError::Damaged { table, cause },

@@ -168,6 +168,7 @@ pub(crate) enum Alteration {
         old: Option<u64>,
         new: Option<u64>,
     },
+    Protection(bool),
 }
 
 impl Request {
