@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { spawn } = require("node:child_process");
 const { createInterface } = require("node:readline");
 const { on, once } = require("node:events");
-const { mkdirSync, mkdtempSync, rmSync, statSync } = require("node:fs");
+const { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { basename, join } = require("node:path");
 
@@ -39,6 +39,13 @@ async function lab() {
   return { url, run, end: () => { child.stdin.end(); return ended; } };
 }
 
+/** Fills the disc of a node, and returns the function that frees it. */
+function fillDisc(disc) {
+  const ballast = join(disc, "ballast");
+  assert.throws(() => writeFileSync(ballast, Buffer.alloc(256 << 20)), { code: "ENOSPC" });
+  return () => rmSync(ballast);
+}
+
 /** Runs `work` with a node of its own, whose data is on a disc of 256 MiB that no other process has mounted. */
 async function withNode(flags, work, variables = {}) {
   const disc = mkdtempSync(join(tmpdir(), "mnemon-console-"));
@@ -54,7 +61,9 @@ async function withNode(flags, work, variables = {}) {
       if (name === "stop") break;
     }
     assert.ok(banner.stop, "the node has not started");
-    await work({ url: new URL("/", banner.http).href, resp: banner.resp, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
+    const root = `/proc/${child.pid}/root${disc}`;
+    const kill = () => child.kill("SIGKILL") && ended;
+    await work({ url: new URL("/", banner.http).href, resp: banner.resp, line: banner.line, disc: root, fillDisc: () => fillDisc(root), kill });
   } finally {
     child.kill();
     await ended;
@@ -71,7 +80,9 @@ async function newPage(browser, device = DESK) {
 }
 
 const button = (place, name) => place.getByRole("button", { name, exact: true });
-const alarm = (page, hasText) => page.locator(".alarms li", { hasText });
+const alarm = (page, hasText) => page.locator(".alarms li:not(.incident)", { hasText });
+/** An alarm, or the incident in which it is folded. */
+const problem = (page, hasText) => page.locator("section > .alarms > li", { hasText }).first();
 const row = (page, hasText) => page.locator("tbody tr", { hasText }).first();
 const inLab = (page, node, verb) => button(page.locator("#lab .row", { hasText: node }), verb);
 const redrawn = async (part) => part.page().waitForFunction((before) => !before.isConnected, await part.elementHandle());
@@ -100,11 +111,18 @@ async function open(page, url, name) {
   await page.locator("h1", { hasText: PAGES[name] }).waitFor();
 }
 
-async function picture(page, name) {
+async function logIn(page, url, user, password) {
+  await page.goto(url);
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await button(page, "Log in").click();
+}
+
+async function picture(page, name, height = page.viewportSize().height) {
   if (!PICTURES) return;
   mkdirSync(PICTURES, { recursive: true });
   const path = join(PICTURES, `${name}.png`);
-  await page.screenshot({ path });
+  await page.screenshot({ path, clip: { x: 0, y: 0, width: page.viewportSize().width, height } });
   assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
 }
 
@@ -120,4 +138,4 @@ async function everyLook(page, name) {
   }
 }
 
-module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, everyLook, inLab, lab, newPage, open, picture, redrawn, row, step, withNode };
+module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, everyLook, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode };

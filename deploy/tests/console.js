@@ -1,15 +1,14 @@
 // The browser steps of `deploy/tests/console`. Each waits up to a minute for the result that a user would see.
 
 const assert = require("node:assert/strict");
-const { rmSync, writeFileSync } = require("node:fs");
 const { connect } = require("node:net");
-const { join } = require("node:path");
 const { gzipSync } = require("node:zlib");
 const { chromium } = require("playwright-core");
 const { wholeCluster } = require("./console-cluster.js");
 const { data } = require("./console-data.js");
 const { faults } = require("./console-faults.js");
-const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, newPage, open, picture, redrawn, row, step, withNode } = require("./console-driver.js");
+const { incident, restores } = require("./console-incidents.js");
+const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode } = require("./console-driver.js");
 
 const { CHROMIUM = "/usr/bin/chromium", PARTS } = process.env;
 const PASSWORD = "correct-horse";
@@ -131,7 +130,7 @@ async function alarms(page, url) {
 
   step("So is the node that has served the page.");
   await inLab(page, "n1", "Kill").click();
-  await alarm(page, "n1 is down").waitFor({ timeout: 5_000 });
+  await problem(page, "n1 is down").waitFor({ timeout: 5_000 });
 
   step("The history has the account after all nodes were killed and started.");
   for (const node of ["n2", "n3"]) await inLab(page, node, "Kill").click();
@@ -147,19 +146,18 @@ async function split(page, cluster) {
   step("A network split raises an alarm, which clears when the network recovers.");
   await open(page, cluster.url, "");
   await cluster.run("cut 3 | 1,2");
-  await alarm(page, "no response from").first().waitFor();
+  await problem(page, "no response from").waitFor();
   await page.locator(".topology li", { hasText: "n1 cannot reach n3" }).waitFor();
   await cluster.run("heal");
-  await alarm(page, "no response from").first().waitFor({ state: "detached" });
+  await problem(page, "no response from").waitFor({ state: "detached" });
 }
 
 async function fullDisc(page, node) {
   step("A full disc is an alarm, and is over when there is room.");
   await open(page, node.url, "alarms");
-  const ballast = join(node.disc, "ballast");
-  assert.throws(() => writeFileSync(ballast, Buffer.alloc(256 << 20)), { code: "ENOSPC" });
+  const release = node.fillDisc();
   await alarm(page, /disc full.*critical/).waitFor();
-  rmSync(ballast);
+  release();
   await alarm(page, "disc full").waitFor({ state: "detached" });
   await row(page, "disc full").waitFor();
 }
@@ -187,13 +185,6 @@ async function fullMailbox(page, node) {
   await waiting.waitFor({ state: "detached" });
 }
 
-async function logIn(page, url, user, password = PASSWORD) {
-  await page.goto(url);
-  await page.getByLabel("User").fill(user);
-  await page.getByLabel("Password").fill(password);
-  await button(page, "Log in").click();
-}
-
 /** The status with which the node answers the page's user, whichever buttons are shown. */
 const statusOf = (page, path, body) => page.evaluate(async ([path, body]) => {
   const headers = { "x-mnemon-console": "1", "content-type": "application/json" };
@@ -212,7 +203,7 @@ async function roles(page, { url }) {
     assert.equal(await statusOf(page, "status"), 401);
   }
   const as = async (user, work) => {
-    await logIn(page, url, user);
+    await logIn(page, url, user, PASSWORD);
     await page.locator("#user", { hasText: user }).waitFor();
     await work();
     await button(page, "Log out").click();
@@ -279,6 +270,7 @@ async function logs(page, url) {
   await open(page, url, "logs");
   await page.getByLabel("Text").fill("NODE STARTED");
   await page.getByRole("button", { name: "Search" }).click();
+  await page.locator(".log li", { hasNotText: "node started" }).first().waitFor({ state: "detached" });
   for (const node of ["n1", "n2", "n3"]) await page.locator(".log li", { hasText: `info ${node} node started` }).first().waitFor();
   const count = await page.locator(".log li").count();
   await api(url, "lab/nodes/n3/restart", {});
@@ -321,7 +313,7 @@ async function metrics(page, cluster) {
     for (const node of [1, 2, 3]) await cluster.run(`fill ${node} ${node * (100 + 5 * points)}`);
     await page.waitForFunction((least) => [...document.querySelectorAll("main svg path")].some((line) => line.getAttribute("d")?.split("L").length >= least), points);
   }
-  await picture(page, "metrics");
+  await picture(page, "metrics", 622);
 
   step("A drag across a chart zooms in, the address keeps that, and a button zooms out.");
   const chart = page.getByRole("slider").first();
@@ -344,7 +336,7 @@ async function recovery(page, url) {
   for (const node of ["n2", "n3"]) await api(url, `lab/nodes/${node}/kill`, {});
   await open(page, url, "");
   // Recovery is refused while the majority ran a moment ago.
-  await alarm(page, "the cluster has had no leader").first().waitFor();
+  await problem(page, "the cluster has had no leader").waitFor();
   await page.getByRole("link", { name: "What to do" }).click();
   await button(page, "Recover").click();
   await redrawn(page.locator("h1"));
@@ -394,6 +386,8 @@ async function main() {
         await withNode(USERS, (node) => roles(page, node));
       },
       faults: () => faults(page),
+      restores: () => restores(page),
+      incident: () => incident(page),
     };
     for (const name of PARTS?.split(",") ?? Object.keys(parts)) await parts[name]();
     step("All is as it should be.");

@@ -67,7 +67,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The console's files: name, content type and content.
-const FILES: [(&str, &str, &str); 30] = [
+const FILES: [(&str, &str, &str); 32] = [
     ("alarms.md", "text/plain; charset=utf-8", include_str!("console/alarms.md")),
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
@@ -98,6 +98,8 @@ const FILES: [(&str, &str, &str); 30] = [
     ("trace.js", SCRIPT, include_str!("console/trace.js")),
     ("values.js", SCRIPT, include_str!("console/values.js")),
     ("audit.js", SCRIPT, include_str!("console/audit.js")),
+    ("restore.js", SCRIPT, include_str!("console/restore.js")),
+    ("signals.js", SCRIPT, include_str!("console/signals.js")),
 ];
 
 const HTML: &str = "text/html; charset=utf-8";

@@ -3,6 +3,7 @@
 import { fileButton, uploadBackup } from "./files.js";
 import { confirmed } from "./dialog.js";
 import { ask, button, bytes, el, fill, may, number, table, watch } from "./page.js";
+import { chooseRenaming, chooseTables, plannedTables } from "./restore.js";
 
 /** Waits for a long-running job and shows its progress. */
 async function follow(job, told) {
@@ -17,18 +18,17 @@ async function follow(job, told) {
 
 /** How long a listing of the other nodes and the object store is reused. */
 const LISTING_MS = 30_000;
-const RESTORE_ALL = { plan: { default: "clear", tables: {} } };
 
-/**
- * Describes a restore for its confirmation. Empty databases are left out.
- * @param {{name: string, rows: number, mode: string, creates: boolean, is_missing: boolean, layout: string, note: ?string}[]} plan
- * @returns {string}
- */
-const planText = (plan) => plan
-  .filter(({ name, rows, is_missing }) => rows > 0 || is_missing || !/(^|\/)db\d+$/.test(name))
-  .map(({ name, rows, mode, creates, layout, note }) =>
-    `${name}: ${[creates ? "create" : mode, `${number(rows)} rows`, layout, note].filter(Boolean).join("; ")}`)
-  .join("\n");
+/** Backs up the cluster before a restore. A partial backup counts as a failure. */
+async function backUpFirst(told) {
+  const name = `before-restore-${new Date().toISOString().replaceAll(/[-:.]/g, "")}`;
+  try {
+    const { left_out: leftOut } = await follow(await ask("backups", { name, scope: "cluster" }), told);
+    if (leftOut?.length) throw new Error(`it lacks ${leftOut.join(", ")}`);
+  } catch (failed) {
+    throw new Error(`Nothing was restored, because the backup before it failed: ${failed.message}`);
+  }
+}
 
 export async function backups(place) {
   const told = el("p", { class: "dim", role: "status" });
@@ -40,16 +40,24 @@ export async function backups(place) {
       [listing, listedAt, listedHere] = [await ask("backups?everywhere"), Date.now(), here];
     }
     const path = (backup, what) => `backups/${encodeURIComponent(backup.name)}/${what}`;
-    const act = (backup, what, body, question) => async () => {
-      if (!await confirmed(question, what === "verify" ? "Verify" : "Restore")) return;
-      await follow(await ask(path(backup, what), body), told);
+    const run = async (backup, what, body) => follow(await ask(path(backup, what), body), told);
+    const verify = (backup) => async () => {
+      if (!await confirmed(`Verify ${backup.name}? The node reads all ${bytes(backup.bytes)} of it to check for damage. Nothing is changed.`, "Verify")) return;
+      await run(backup, "verify", {});
       await refresh();
     };
     const restore = (backup) => async () => {
-      const plan = await follow(await ask(path(backup, "plan"), RESTORE_ALL), told);
+      const planned = await plannedTables(backup, (plan) => run(backup, "plan", { plan }));
       told.textContent = "";
-      await act(backup, "restore", RESTORE_ALL,
-        `Restore ${backup.name}? Its tables are reset to the records in the backup, and later writes to them are lost.\n\n${planText(plan)}`)();
+      const choice = await chooseTables(backup, planned);
+      if (!choice) return;
+      if (choice.backsUpFirst) await backUpFirst(told);
+      await run(backup, "restore", { plan: choice.plan });
+      await refresh();
+    };
+    const restoreAs = (backup) => async () => {
+      const renaming = await chooseRenaming(backup);
+      if (renaming) await run(backup, "restore-as", renaming);
     };
     fill(list, listing.offsite_failure && el("p", { class: "bad" }, listing.offsite_failure), table([
       ["Backup", (backup) => backup.name],
@@ -59,9 +67,8 @@ export async function backups(place) {
       ["Stored on", (backup) => backup.location ?? "this node"],
       ["Tables", (backup) => number(backup.scope && backup.tables.length), true],
       ["Size", (backup) => bytes(backup.bytes), true],
-      ["", (backup) => el("span", {}, may("operator") && button("Verify", act(backup, "verify", {},
-        `Verify ${backup.name}? The node reads all ${bytes(backup.bytes)} of it to check for damage. Nothing is changed.`)), " ",
-        may("admin") && button("Restore", restore(backup), { class: "risky" }), " ",
+      ["", (backup) => el("span", { class: "actions" }, may("operator") && button("Verify", verify(backup)),
+        may("admin") && [button("Restore", restore(backup), { class: "risky" }), button("Restore as…", restoreAs(backup))],
         may("admin") && !backup.location && el("a", { href: `/api/v1/${path(backup, "file")}` }, "Download"))],
     ], listing.backups, "There are no backups yet."));
   };
@@ -75,6 +82,6 @@ export async function backups(place) {
     await refresh();
   });
   await refresh();
-  fill(place, el("h1", {}, "Backups"), el("section", {}, el("div", { class: "row" }, take, upload), told, list));
+  fill(place, el("h1", {}, "Backups"), el("section", { class: "backups stacked" }, el("div", { class: "row" }, take, upload), told, list));
   return refresh;
 }

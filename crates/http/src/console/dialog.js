@@ -12,7 +12,7 @@ import { el } from "./page.js";
  */
 export function confirmed(text, action, field) {
   const end = text.search(/\?(\s|$)/) + 1;
-  const cancel = el("button", { type: "button", autofocus: !field, onclick: () => dialog.close() }, "Cancel");
+  const cancel = el("button", { type: "button", autofocus: !(field instanceof HTMLInputElement), onclick: () => dialog.close() }, "Cancel");
   const agree = (/** @type {Event} */ event) => {
     event.preventDefault();
     dialog.close("yes");

@@ -1,18 +1,24 @@
 // @ts-check
 // Derives the state of a cluster from the reports of its nodes.
 
-/** @import {Alarm, Group, Member, Status} from "./types.js" */
+/** @import {Alarm, Group, Incident, Member, Status} from "./types.js" */
+/** @import {Signals} from "./signals.js" */
 
 import { worded } from "./chart.js";
 import { number } from "./page.js";
 
 /** A follower lags if it needs this long to acknowledge an entry. */
 const LAGGING_MS = 1000;
+/** A node is starved of CPU if its threads wait for one longer than this, in percent of one thread. */
+const STARVED_PERCENT = 50;
 
 /**
- * @typedef {{members: Member[], statuses: Status[], groups: Group[], alarms: Alarm[]}} Cluster
- * @typedef {{kind: "cut" | "lag" | "move", from: string, to: string, label: string, text: string}} Finding
+ * @typedef {{members: Member[], statuses: Status[], groups: Group[], alarms: Alarm[], incident: ?Incident, signals: Map<string, Signals>}} Cluster
+ * @typedef {{kind: "cut" | "lag" | "move", from: string, to: string, label: string, text: string, isOneWay?: boolean}} Finding
  */
+
+/** @type {(signals: Signals | undefined) => boolean} */
+export const isStarved = (signals) => (signals?.cpu_wait ?? 0) > STARVED_PERCENT;
 
 /**
  * The cut links, lagging replicas and moving partitions.
@@ -23,7 +29,11 @@ export function findings({ statuses, groups }) {
   /** @type {Finding[]} */
   const found = [];
   for (const { name: from, unreachable, replication } of statuses) {
-    for (const to of unreachable ?? []) found.push({ kind: "cut", from, to, label: "✕", text: `${from} cannot reach ${to}` });
+    for (const to of unreachable ?? []) {
+      // Without a report from the other node, the opposite direction is unknown.
+      const isOneWay = statuses.find((status) => status.name === to)?.unreachable?.includes(from) === false;
+      found.push({ kind: "cut", from, to, isOneWay, label: "✕", text: `${from} cannot reach ${to}${isOneWay ? `, but ${to} reaches ${from}` : ""}` });
+    }
     for (const { node: to, entries, ms } of replication?.lags ?? []) {
       if (ms < LAGGING_MS || unreachable?.includes(to)) continue;
       const label = worded(Math.round(ms / 100) / 10, "seconds");
@@ -51,11 +61,12 @@ export function findings({ statuses, groups }) {
  * @returns {[colour: string, text: string]}
  */
 export function headline(cluster) {
-  const { members, statuses, groups, alarms } = cluster;
+  const { members, statuses, groups, alarms, incident, signals } = cluster;
   const voters = members.filter((member) => member.role !== "follower");
   if (members.length && 2 * voters.filter((voter) => voter.state === "up").length <= voters.length) return ["bad", "Unavailable: no quorum"];
   if (groups.some((group) => group.up.length < group.needed)) return ["bad", "Partly unavailable: some tables have too few copies"];
   const named = (/** @type {Alarm} */ alarm) => `${alarm.name.replaceAll(/[_-]/g, " ")} on ${alarm.node}`;
+  if (incident?.severity === "critical") return ["bad", `Critical: ${incident.text}`];
   const critical = alarms.find((alarm) => alarm.severity === "critical");
   if (critical) return ["bad", `Critical: ${named(critical)}`];
   const problems = [
@@ -63,6 +74,7 @@ export function headline(cluster) {
     ...findings(cluster).filter((found) => found.kind !== "move").map((found) => found.text),
     ...statuses.filter((status) => !status.ready).map((status) => `${status.name} is not ready`),
     ...members.filter(({ name }) => !statuses.some((status) => status.name === name)).map(({ name }) => `${name} does not reply`),
+    ...[...signals].filter(([, of]) => isStarved(of)).map(([name]) => `${name} is starved of CPU`),
   ];
   if (problems.length) return ["warn", `Degraded: ${problems[0]}`];
   return alarms.length ? ["warn", `Warning: ${named(alarms[0])}`] : ["good", "Healthy"];

@@ -115,7 +115,7 @@ export async function nodes(place, [name = ""]) {
       el("div", { class: "row" }, member && el("span", { class: "dim" }, `${member.role} at ${member.address}`),
         status && links.map(([text, page]) => el("a", { href: `#/${page}` }, text))),
       status ? details(status) : el("section", { class: "bad" }, member ? `${name} does not reply.` : `${name} is not a member of the cluster.`),
-      el("section", {}, el("h2", {}, "Alarms"), current(alarms.filter((alarm) => [alarm.node, alarm.subject].includes(name)), refresh)),
+      el("section", {}, el("h2", {}, "Alarms"), current({ alarms: alarms.filter((alarm) => [alarm.node, alarm.subject].includes(name)) }, refresh)),
       may("admin") && members.nodes.length > 1 && member && removal(member, result), result);
   };
   await refresh();

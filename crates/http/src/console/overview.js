@@ -1,15 +1,17 @@
 // The state and the totals of the cluster, and the active alarms.
 
-import { current } from "./alarms.js";
-import { headline } from "./health.js";
+import { counted, current } from "./alarms.js";
+import { worded } from "./chart.js";
+import { headline, isStarved } from "./health.js";
 import { RESOURCES, rates } from "./nodes.js";
 import { bytes, el, fill, number, seconds, table, watch } from "./page.js";
 import { jobs, jobsOf, moves } from "./placement.js";
+import { combined, signalReader } from "./signals.js";
 import { topology } from "./topology.js";
 
 const SAMPLES = 150;
 const NAMED = 3;
-const history = { commands: [], memory: [], rows: [] };
+const history = { commands: [], latency_p99: [], errors: [], hit_rate: [] };
 
 function curve(samples) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
@@ -30,6 +32,7 @@ function card(title, value, samples) {
 }
 
 function note(name, sample) {
+  if (sample == null) return;
   history[name].push(sample);
   if (history[name].length > SAMPLES) history[name].shift();
 }
@@ -62,13 +65,20 @@ function survival({ members: nodes, groups, statuses }) {
 
 const states = { up: "good", down: "bad", silent: "bad" };
 
+const CPU_WAIT = "Time that the node's threads waited for a CPU; 100 % is one thread that always waits.";
+
+function cpuWait(signals) {
+  return el("span", { class: isStarved(signals) && "warn", title: CPU_WAIT }, signals?.cpu_wait == null ? "–" : `${number(signals.cpu_wait)} %`);
+}
+
 function nodeList(cluster) {
-  const { members, statuses, groups } = cluster;
+  const { members, statuses, signals } = cluster;
   const rows = (members.length ? members : statuses).map(({ name, state = "up" }) => ({ name, state, status: statuses.find((of) => of.name === name) }));
+  const [cpu, ...others] = RESOURCES.map(([title, show, isNumber]) => [title, ({ status }) => status && show(status), isNumber]);
   const list = table([
     ["Node", ({ name }) => el("a", { href: `#/nodes/${encodeURIComponent(name)}` }, name)],
     ["State", ({ state }) => el("span", { class: states[state] }, state)],
-    ...RESOURCES.map(([title, show, isNumber]) => [title, ({ status }) => status && show(status), isNumber]),
+    cpu, ["CPU wait", ({ name, status }) => status && cpuWait(signals.get(name))], ...others,
     ["Version", ({ status }) => status?.version],
   ], rows, "");
   if (!members.length) return el("section", {}, list, el("p", { class: "dim" }, "This node is not in a cluster."));
@@ -77,28 +87,35 @@ function nodeList(cluster) {
 }
 
 export async function overview(place) {
+  const readSignals = signalReader();
   const refresh = async () => {
-    const [{ alarms }, { nodes: members }, { groups }, { splits }, { nodes: reports }, { tables }] =
+    const [active, { nodes: members }, { groups }, { splits }, { nodes: reports }, { tables }] =
       await Promise.all(["alarms", "nodes", "placement", "splits", "cluster", "cluster/tables?limit=10000"].map(watch));
     const statuses = reports.map((report) => report.status).filter(Boolean);
-    const cluster = { members, statuses, groups, alarms };
+    const signals = await readSignals(statuses.map((status) => status.name));
+    const cluster = { members, statuses, groups, signals, ...active };
     const sum = (all, read) => all.reduce((total, of) => total + read(of), 0);
     // In a lab, a different node may be responding by now.
     if (members.length) document.getElementById("node").textContent = members.find((member) => member.is_this)?.name;
+    const now = combined([...signals.values()]);
+    // The status gives a more recent rate, from its second report on.
     const commands = sum(statuses, (status) => rates(status).commands);
-    if (!Number.isNaN(commands)) note("commands", commands);
-    note("memory", sum(statuses, (status) => status.resident_bytes ?? status.bytes));
-    note("rows", sum(tables, (of) => of.rows));
+    if (!Number.isNaN(commands)) now.commands = commands;
+    for (const name of Object.keys(history)) note(name, now[name]);
+    const alarms = el("section", {}, counted("Alarms", active), current(active, refresh), el("p", {}, el("a", { href: "#/alarms" }, "Alarm history")));
     const [colour, state] = headline(cluster);
     fill(place,
       el("h1", { class: `headline ${colour}` }, state),
       el("div", { class: "cards" },
-        card("Commands per second", number(history.commands.at(-1)), history.commands),
-        card("Memory", bytes(history.memory.at(-1)), history.memory),
-        card("Records and keys", number(history.rows.at(-1)), history.rows),
-        card("Clients", number(sum(statuses, (status) => status.clients)))),
-      nodeList(cluster),
-      el("section", {}, el("h2", {}, "Alarms"), current(alarms, refresh), el("p", {}, el("a", { href: "#/alarms" }, "Alarm history"))),
+        card("Commands per second", number(now.commands), history.commands),
+        card(members.length > 1 ? "Highest p99 latency" : "p99 latency", worded(now.latency_p99, "seconds"), history.latency_p99),
+        card("Errors per second", worded(now.errors, "count"), history.errors),
+        card("Hit rate", worded(now.hit_rate, "percent"), history.hit_rate)),
+      el("p", { class: "totals" }, [
+        ["Memory", bytes(sum(statuses, (status) => status.resident_bytes ?? status.bytes))], ["Records and keys", number(sum(tables, (of) => of.rows))],
+        ["Clients", number(sum(statuses, (status) => status.clients))],
+      ].map(([title, value]) => el("span", {}, el("span", { class: "dim" }, title), ` ${value}`))),
+      active.incident ? [alarms, nodeList(cluster)] : [nodeList(cluster), alarms],
       moves(groups), jobs(jobsOf(reports), refresh),
       splits.length > 0 && el("section", {}, el("h2", {}, "Network splits"), table([
         ["Started", (split) => new Date(split.began_ms).toLocaleString()],

@@ -1,5 +1,5 @@
 // @ts-check
-// The slow operations, hot keys, conflicts and big keys of all nodes.
+// The slow operations and queries, hot keys, conflicts and big keys of all nodes.
 
 /** @import {Columns, MissingNode, Refresh} from "./types.js" */
 
@@ -10,6 +10,7 @@ import { ask, button, bytes, el, fill, may, number, table, watch } from "./page.
  * @typedef {{table: string, key: string, amount: number, nodes: string[]}} Key
  * @typedef {{node: string, time_ms: number, command: string, table: ?string, key: ?string, client: string, took_us: number,
  *   lock_us: number, leader_us: number, network_us: number, disk_us: number}} Slow
+ * @typedef {{table: string, shape: string, plan: string, count: number, total_us: number, longest_us: number}} SlowQuery
  */
 
 const CAUSES = ["execution", "lock", "leader", "network", "disk"];
@@ -44,6 +45,13 @@ const SLOW = [
   ["Table", (slow) => slow.table && tableLink(slow.table)], ["Duration", (slow) => duration(slow.took_us), true], ["Spent on", breakdown],
 ];
 
+/** @type {Columns<SlowQuery>} */
+const QUERIES = [
+  ["Table", (query) => tableLink(query.table)], ["Shape", (query) => el("code", {}, query.shape)],
+  ["Plan", (query) => el("span", { class: query.plan.startsWith("full scan") && "warn" }, query.plan)], ["Count", (query) => number(query.count), true],
+  ["Total", (query) => duration(query.total_us), true], ["Longest", (query) => duration(query.longest_us), true],
+];
+
 /** @type {(title: string, show: (amount: number) => string) => Columns<Key>} */
 const keyColumns = (title, show) => [
   ["Key", (of) => el("code", {}, of.key)], ["Table", (of) => tableLink(of.table)], [title, (of) => show(of.amount), true], ["Nodes", (of) => of.nodes.join(", ")],
@@ -65,19 +73,21 @@ function bigKeys() {
  * @returns {Promise<Refresh>}
  */
 export async function performance(place) {
-  const [warnings, slow, hot, contended] = [el("div"), ...[0, 1, 2].map(() => el("div", { class: "output short" }))];
+  const [warnings, slow, queries, hot, contended] = [el("div"), ...[0, 1, 2, 3].map(() => el("div", { class: "output short" }))];
   const order = el("select", { "aria-label": "Order", onchange: () => refresh() },
     el("option", { value: "time_ms" }, "newest first"), el("option", { value: "took_us" }, "slowest first"));
   const refresh = async () => {
     const [report, by] = [await watch("performance"), /** @type {"time_ms" | "took_us"} */ (order.value)];
     fill(warnings, omissions(report.missing));
     fill(slow, table(SLOW, /** @type {Slow[]} */ (report.slow).toSorted((a, b) => b[by] - a[by]), "No command has exceeded slowlog_slower_than."));
+    fill(queries, table(QUERIES, report.slow_queries ?? [], "No query has been slow."));
     fill(hot, table(keyColumns("Commands", (count) => `~${number(count)}`), report.hot_keys, "No key stands out."));
     fill(contended, table(keyColumns("Conflicts", number), report.conflicts, "No transaction has conflicted."));
   };
   await refresh();
   fill(place, el("h1", {}, "Performance"), warnings,
     el("section", { class: "slow" }, el("div", { class: "row" }, el("h2", { class: "wide" }, "Slow operations"), order), slow),
+    el("section", { class: "queries stacked" }, el("h2", {}, "Slow queries by shape"), queries),
     el("div", { class: "columns" }, el("section", {}, el("h2", {}, "Hot keys in the last minute"), hot), el("section", {}, el("h2", {}, "Conflicts in the last minute"), contended)),
     may("operator") && bigKeys());
   return refresh;

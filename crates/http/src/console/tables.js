@@ -105,6 +105,17 @@ function records(name, { attributes, kind, writable, eventual }) {
   return el("section", {}, el("h2", {}, "Records"), form, edited, found);
 }
 
+/** Whether a table refuses to be dropped, cleared or restored, and the button that changes this. */
+function protection(name, of, refresh) {
+  const toggle = async () => {
+    if (of.protected && !await confirmed(`Remove the protection of ${name}? It can then be dropped, cleared or overwritten by a restore.`, "Remove protection")) return;
+    await command(["T.PROTECT", name, of.protected ? "off" : "on"]);
+    await refresh();
+  };
+  return el("span", { class: "actions" }, of.protected ? el("span", { class: "good" }, "on: it cannot be dropped, cleared or restored") : "off",
+    of.writable && button(of.protected ? "Remove protection" : "Protect", toggle));
+}
+
 async function one(place, name) {
   const [sizes, running] = [el("div"), el("div")];
   const copies = placement(name, () => refresh());
@@ -120,6 +131,7 @@ async function one(place, name) {
       ["Size limit", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
       ["Subscribers", number(of.subscribers)], ["Damage", of.damage && el("span", { class: "bad" }, of.damage)],
       ["Copies", of.copies + (of.eventual ? ", eventually consistent" : "")], ["Partitions", of.placement[0].name !== name && number(of.placement.length)],
+      ["Protection", !isDatabase(name) && protection(name, of, refresh)],
     ]));
     return of;
   };

@@ -14,6 +14,22 @@ const FINDINGS_MAX = 8;
 const COLOURS = { cut: "bad", lag: "warn", move: "moving" };
 
 /**
+ * A link that is cut in one direction, as an arrow in that direction.
+ * @param {{x: number, y: number}} from
+ * @param {{x: number, y: number}} to
+ * @param {number} size The radius of a node.
+ * @returns {Element}
+ */
+function arrow(from, to, size) {
+  const length = Math.hypot(to.x - from.x, to.y - from.y);
+  const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
+  const at = (/** @type {number} */ along, aside = 0) => [from.x + along * dx - aside * dy, from.y + along * dy + aside * dx];
+  const [tip, [x, y]] = [length - size - 2, at(length / 2)];
+  return drawn("g", { class: "link cut one-way bad" }, drawn("path", { d: `M${at(0)}L${at(tip - 12)}` }),
+    drawn("polygon", { points: [at(tip), at(tip - 13, 7), at(tip - 13, -7)].join(" ") }), drawn("text", { x, y }, "✕"));
+}
+
+/**
  * @param {Cluster} cluster
  * @returns {HTMLElement}
  */
@@ -29,7 +45,8 @@ export function topology(cluster) {
   const halves = places.flatMap((from) => places.filter((to) => to !== from).map((to) => {
     const finding = found.find((each) => each.from === from.name && each.to === to.name);
     const at = (/** @type {number} */ share) => [from.x + share * (to.x - from.x), from.y + share * (to.y - from.y)];
-    if (!finding && !isDetailed) return "";
+    if (finding?.isOneWay) return arrow(from, to, size);
+    if (found.some((each) => each.isOneWay && each.from === to.name && each.to === from.name) || (!finding && !isDetailed)) return "";
     const [x, y] = at(0.36);
     return drawn("g", { class: finding ? `link ${finding.kind} ${COLOURS[finding.kind]}` : `link ${from.status ? "" : "unknown"}` },
       drawn("path", { d: `M${at(0)}L${at(0.5)}` }), finding ? drawn("text", { x, y }, finding.label) : "");

@@ -7,6 +7,7 @@
  * @typedef {{node: string, entries: number, ms: number}} Lag
  * @typedef {{nodes: string[], up: string[], needed: number, moving?: Record<string, string[]>}} Group
  * @typedef {{name: string, subject: string, severity: string, node: string}} Alarm
+ * @typedef {{severity: string, text: string, alarms: number[]}} Incident
  * @typedef {() => Promise<unknown>} Refresh
  */
 

@@ -1,0 +1,82 @@
+// @ts-check
+// The latency, errors, hit rate and CPU wait of the nodes, from their metric histories.
+
+import { Refused, ask } from "./page.js";
+
+/** The nodes take a sample this often while their history is read. */
+const SAMPLE_MS = 5000;
+/** The CPU wait is the mean over this time, so that one busy moment does not count as starvation. */
+const WINDOW_MS = 3 * SAMPLE_MS;
+/** How long the first drawing of a page waits for the nodes. */
+const FIRST_WAIT_MS = 1000;
+const SERIES = ["commands", "latency_p99", "hit_rate"];
+/** The series that older nodes lack. */
+const NEWER_SERIES = ["errors", "cpu_wait"];
+
+/**
+ * @typedef {{commands?: ?number, latency_p99?: ?number, hit_rate?: ?number, errors?: ?number, cpu_wait?: ?number}} Signals
+ */
+
+/** @type {(values: number[]) => number} */
+const sum = (values) => values.reduce((total, value) => total + value, 0);
+
+/** @type {(values: (?number | undefined)[]) => number[]} */
+const known = (values) => values.filter((value) => value != null);
+
+/**
+ * @param {string} node
+ * @returns {Promise<Signals>}
+ */
+async function read(node) {
+  /** @type {(names: string[]) => Promise<{series: {name: string, values: (?number)[]}[]}>} */
+  const query = (names) => ask(`metrics/history?node=${encodeURIComponent(node)}&from=-${WINDOW_MS}&series=${names.join("&series=")}`);
+  const { series } = await query([...SERIES, ...NEWER_SERIES]).catch((failed) => {
+    if (failed instanceof Refused && failed.word === "NOSERIES") return query(SERIES);
+    throw failed;
+  });
+  return Object.fromEntries(series.map(({ name, values }) => {
+    const samples = known(values);
+    return [name, name === "cpu_wait" && samples.length ? sum(samples) / samples.length : values.at(-1)];
+  }));
+}
+
+/**
+ * Returns a function that gives the latest signals of the named nodes. It renews them in the background, so a
+ * silent node does not delay the page.
+ * @returns {(nodes: string[]) => Promise<Map<string, Signals>>}
+ */
+export function signalReader() {
+  /** @type {Map<string, Signals>} */
+  const latest = new Map();
+  /** @type {Map<string, number>} */
+  const due = new Map();
+  const renew = async (/** @type {string} */ node) => {
+    due.set(node, Infinity);
+    latest.set(node, await read(node).catch(() => ({})));
+    due.set(node, Date.now() + SAMPLE_MS / 2);
+  };
+  return async (nodes) => {
+    const isFirst = !due.size;
+    const renewed = Promise.all(nodes.filter((node) => (due.get(node) ?? 0) <= Date.now()).map(renew));
+    if (isFirst) await Promise.race([renewed, new Promise((go) => setTimeout(go, FIRST_WAIT_MS))]);
+    return new Map(nodes.map((node) => [node, latest.get(node) ?? {}]));
+  };
+}
+
+/**
+ * The signals of a cluster. Percentiles cannot be added, so the latency is that of the slowest node. The hit
+ * rates are weighted by commands, because the history has no count of lookups.
+ * @param {Signals[]} nodes
+ * @returns {Signals}
+ */
+export function combined(nodes) {
+  const total = (/** @type {number[]} */ values) => (values.length ? sum(values) : null);
+  const latencies = known(nodes.map((node) => node.latency_p99));
+  const readers = nodes.filter((node) => node.hit_rate != null).map((node) => ({ rate: Number(node.hit_rate), weight: node.commands || 1 }));
+  return {
+    commands: total(known(nodes.map((node) => node.commands))),
+    latency_p99: latencies.length ? Math.max(...latencies) : null,
+    errors: total(known(nodes.map((node) => node.errors))),
+    hit_rate: readers.length ? sum(readers.map(({ rate, weight }) => rate * weight)) / sum(readers.map(({ weight }) => weight)) : null,
+  };
+}
