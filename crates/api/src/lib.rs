@@ -66,6 +66,9 @@ pub struct Status {
     /// The cluster members that this node cannot reach. Absent in older versions.
     #[serde(default)]
     pub unreachable: Option<Vec<String>>,
+    /// Those of them whose messages still arrive.
+    #[serde(default)]
+    pub heard: Vec<String>,
     /// The setting `default_copies`, unless it is `local`.
     #[serde(default)]
     pub default_copies: Option<String>,
@@ -288,6 +291,9 @@ pub struct Node {
     /// Whether it is running, but its disk has stopped completing syncs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_stalled: bool,
+    /// Whether its messages arrive, although the queried node cannot reach it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_heard: bool,
     /// `leader`, `voter` or `follower`. A follower holds the replicated tables but does not vote.
     pub role: String,
     /// Whether it is the queried node.

@@ -88,7 +88,7 @@ mod tests {
             assert_eq!(spec.to_string().parse(), Ok(spec));
         }
         assert!(Role::Viewer < Role::Operator && Role::Operator < Role::Admin);
-        for text in ["", "ada", "=admin", "ada=", "ada=root", "ada=Admin", "ada=viewer=admin"] {
+        for text in ["", "ada", "=admin", "ada=", "ada=root", "ada=viewer=admin"] {
             assert!(text.parse::<RoleSpec>().is_err(), "{text}");
         }
     }

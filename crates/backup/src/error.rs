@@ -166,6 +166,7 @@ impl BackupError {
             Self::Misfit { .. } => "MISFIT",
             Self::Incomplete { .. } => "INCOMPLETE",
             Self::Line { .. } => "BADRECORD",
+            Self::Table(TableError::Protected(_)) => "PROTECTED",
             Self::Table(TableError::DiscFull(_)) => "DISCFULL",
             Self::Table(TableError::OutcomeUnknown(_)) => "OUTCOMEUNKNOWN",
             Self::Table(TableError::NoQuorum(_)) => "NOQUORUM",

@@ -228,6 +228,7 @@ mod tests {
     fn nodes(states: &[&str]) -> Vec<Node> {
         let node = |(number, state): (usize, &&str)| Node {
             is_stalled: *state == "stalled",
+            is_heard: false,
             name: format!("n{}", number + 1),
             id: String::new(),
             address: String::new(),

@@ -51,6 +51,8 @@ pub struct AuditLog {
     /// For each other node, by node ID, the value of `written` up to which it has received the entries.
     sent: Mutex<HashMap<String, usize>>,
     copies: Mutex<Copies>,
+    /// Held while the changes of other interfaces are added, so that a reader does not miss them.
+    collecting: Mutex<()>,
 }
 
 impl std::fmt::Debug for AuditLog {
@@ -82,6 +84,7 @@ impl AuditLog {
 
     /// Adds the changes that the other interfaces have made since the last call. Writes to disk.
     pub fn collect(&self, catalog: &Catalog) {
+        let _collecting = self.collecting.lock();
         for AuditedChange { time_ms, user, client, what, result, repeats } in catalog.diagnostics.audit.take()
         {
             let address = client.parse::<SocketAddr>().map_or(client, |address| address.ip().to_string());

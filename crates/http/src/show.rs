@@ -34,7 +34,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         .collect();
     let counts = node.counts().unwrap_or_default();
     let uptime_ms = catalog.monotonic_ms().saturating_sub(node.started_ms());
-    let unreachable = node.nodes().into_iter().filter(|of| of.state != "up").map(|of| of.name);
+    let unreachable = Vec::from_iter(node.nodes().into_iter().filter(|of| of.state != "up"));
     api::Status {
         name: node.name().to_owned(),
         version: node.version().to_owned(),
@@ -42,7 +42,8 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         failures,
         uptime_s: uptime_ms / 1000,
         uptime_ms: Some(uptime_ms),
-        unreachable: Some(unreachable.collect()),
+        heard: unreachable.iter().filter(|of| of.is_heard).map(|of| of.name.clone()).collect(),
+        unreachable: Some(unreachable.into_iter().map(|of| of.name).collect()),
         default_copies: catalog.default_copies().map(ToString::to_string),
         changes: crate::changes::shown(catalog),
         protected: node.is_protected(),

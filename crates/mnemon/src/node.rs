@@ -343,7 +343,7 @@ impl Node {
             &self.0.catalog,
             operation,
             table,
-            self.0.catalog.admin().change_protection(table, is_protected),
+            self.0.catalog.admin().change_mark(table, mnemon_table::Mark::Protected(is_protected)),
         )
         .await
     }

@@ -5,8 +5,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 
-use mnemon_platform::waits::{WaitMeter, WaitTimes};
-use mnemon_table::diagnostics::{PROGRAM, SlowCall};
+use mnemon_table::diagnostics::{PROGRAM, SlowCall, WaitMeter, WaitTimes};
 use mnemon_table::{Catalog, Table};
 use tokio::time::Instant;
 use tracing::Span;

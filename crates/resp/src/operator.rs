@@ -77,6 +77,9 @@ impl Host {
         let args = args.as_args();
         let command =
             find(args.name()).filter(|command| !needs_connection(command) && !reads(command, args))?;
+        if command.has(flag::AUDITED) {
+            return Some(crate::session::auditing::describe(command, args, database));
+        }
         let mut change = command.name.to_uppercase();
         if let Some(subcommand) = command.subcommand(arg(args, 1)) {
             change = format!("{change} {}", subcommand.name.to_uppercase());

@@ -301,20 +301,9 @@ impl Session {
     pub(crate) fn execute_found(&mut self, found: Found, args: Args<'_>) -> Execution {
         // A command without a connection has been audited by the node or HTTP route that received it.
         if found.is_some_and(|(_, command)| command.has(flag::AUDITED)) && self.may_wait {
-            return self.execute_audited(found, args);
+            return auditing::execute(self, found, args);
         }
-        self.execute_unaudited(found, args)
-    }
-
-    #[inline]
-    fn execute_unaudited(&mut self, found: Found, args: Args<'_>) -> Execution {
-        if self.reply_mode.is_muted() {
-            self.execute_muted(found, args)
-        } else if self.listening.tracking.as_ref().is_some_and(|tracking| tracking.options.no_loop) {
-            no_loop::perform(self, found, args)
-        } else {
-            self.perform(found, args)
-        }
+        dispatch(self, found, args)
     }
 
     fn perform(&mut self, found: Found, args: Args<'_>) -> Execution {
@@ -477,6 +466,18 @@ impl Session {
     /// Records that a reply contains rows that must be durable before it is sent.
     pub(crate) fn touch_rows(&mut self) {
         self.touched = true;
+    }
+}
+
+/// Runs a command in the way that the client's reply and tracking modes require.
+#[inline]
+fn dispatch(session: &mut Session, found: Found, args: Args<'_>) -> Execution {
+    if session.reply_mode.is_muted() {
+        session.execute_muted(found, args)
+    } else if session.listening.tracking.as_ref().is_some_and(|tracking| tracking.options.no_loop) {
+        no_loop::perform(session, found, args)
+    } else {
+        session.perform(found, args)
     }
 }
 

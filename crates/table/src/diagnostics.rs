@@ -23,6 +23,7 @@ pub use audit::{AuditQueue, AuditedChange, PendingAudit};
 use frequent::Frequent;
 pub use keys::{BigKeys, KeyReport, key_text};
 pub use latency::{LATENCY_BOUNDS_US, TableLatencies, TableLatency};
+pub use mnemon_platform::waits::{WaitMeter, WaitTimes};
 pub use sampling::sample;
 pub use slow::{SlowCall, SlowLog, SlowShape};
 pub use trace::{TraceEvent, TraceFilter, Tracer};

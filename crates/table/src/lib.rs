@@ -40,7 +40,7 @@ mod type_faults;
 
 pub use admin::{
     Admin, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, GroupAllocator, GroupPlace,
-    LayoutChange, MissingTable, Pages, RecordChange, RestoreInto, RowReplacement, StorageController,
+    LayoutChange, Mark, MissingTable, Pages, RecordChange, RestoreInto, RowReplacement, StorageController,
     TableChange, TableSnapshot,
 };
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};

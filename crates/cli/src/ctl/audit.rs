@@ -6,7 +6,7 @@ use crate::output::table;
 
 pub(super) fn list(entries: &[AuditEntry]) -> String {
     if entries.is_empty() {
-        return "nothing was changed over HTTP\n".to_owned();
+        return "the audit log is empty\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
         let AuditEntry { time_ms, node, user, address, mut what, result, repeats, .. } = entry.clone();

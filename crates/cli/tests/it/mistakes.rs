@@ -62,7 +62,8 @@ fn drops_and_flushes_of_redis_clients_are_audited_and_survive_a_restart() {
     client.expect("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n+OK\r\n");
     client.ask(r#"EVAL "return redis.call('flushdb')" 0"#, "+OK\r\n");
     client.ask("T.DROP absent", "-NOTABLE");
-    node.stop();
+    node.signal("TERM");
+    node.end();
     let audit = done(&start(&data), &["ctl", "audit"]);
     for (what, result) in
         [("T.DROP t", "ok"), ("FLUSHALL", "ok"), ("db3", "ok"), ("db4", "started"), ("absent", "NOTABLE")]
@@ -110,7 +111,7 @@ fn an_import_warns_of_the_values_that_missing_columns_clear() {
     let (node, file) = (start(&data), data.join("names.csv"));
     node.connect().ask("T.CREATE users ATTRS id,name,email", "+OK\r\n");
     std::fs::write(&file, "id,name\n1,Ada\n").expect("the file can be written");
-    let import = || done(&node, &["ctl", "import", "--table", "users", &file.to_string_lossy()]);
+    let import = || done(&node, &["ctl", "import", "users", &file.to_string_lossy()]);
     assert!(!import().contains("warning"));
     assert!(import().contains("no column for email"));
 }
@@ -121,7 +122,7 @@ fn a_change_that_is_meant_for_another_node_is_not_made_here() {
     let node = start(&data);
     assert!(post(&node, "/api/v1/backups?node=shop2", "{}").starts_with("HTTP/1.1 400"));
     assert!(post(&node, "/api/v1/backups?node=shop1", "{}").starts_with("HTTP/1.1 2"));
-    assert!(post(&node, "/api/v1/processes/1/end?node=shop2", "{}").contains("shop2"));
+    assert!(post(&node, "/api/v1/processes/1/end?node=shop2", "{}").contains("NOCLUSTER"));
 }
 
 #[test]

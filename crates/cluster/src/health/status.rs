@@ -95,6 +95,7 @@ impl ClusterStatus {
                 Some(_) => "down",
             }
             .to_owned(),
+            is_heard: absent.contains_key(&of.number) && self.peers.links().hears(NodeId(of.node)),
             is_stalled: self.peers.stalled.has(NodeId(of.node)),
             role: match of.number {
                 number if status.leader == Some(number) => "leader",

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use mnemon_table::{Catalog, Table, TableError, Transaction};
+use mnemon_table::{Catalog, Mark, Table, TableError, Transaction};
 use mnemon_term::Term;
 
 use super::lock::{Lock, Resource};
@@ -75,7 +75,7 @@ impl<'c> LockCheck<'c> {
 /// A queue that is created after the read has another epoch, so this cannot undo the change for its holders.
 async fn clear_epoch(catalog: Arc<Catalog>, table: String, epoch: Option<u64>) -> Result<(), TableError> {
     if LockTable::open(&catalog).await?.queue(None, &Resource::Table(table.clone())).await?.is_none() {
-        catalog.admin().change_lock_epoch(&table, epoch, None).await?;
+        catalog.admin().change_mark(&table, Mark::LockEpoch { old: epoch, new: None }).await?;
     }
     Ok(())
 }
@@ -92,5 +92,5 @@ pub(super) async fn set_epoch(catalog: &Catalog, name: &str, epoch: u64) -> Resu
     if current == Some(epoch) {
         return Ok(());
     }
-    catalog.admin().change_lock_epoch(name, current, Some(epoch)).await
+    catalog.admin().change_mark(name, Mark::LockEpoch { old: current, new: Some(epoch) }).await
 }

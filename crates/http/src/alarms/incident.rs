@@ -47,10 +47,9 @@ pub(super) fn incident(alarms: &[Alarm]) -> Option<Incident> {
         text: text.join("; "),
         next_step: Vec::from_iter(steps.iter().filter(|(names, _)| !names.is_empty()).map(|(_, step)| *step))
             .join(" "),
-        commands: named(DOWN)
-            .map(|alarm| alarm.command.clone())
-            .filter(|command| !command.is_empty())
-            .collect(),
+        commands: Vec::from_iter(BTreeSet::from_iter(
+            named(DOWN).map(|alarm| alarm.command.clone()).filter(|command| !command.is_empty()),
+        )),
         tables: tables.iter().map(|table| (*table).to_owned()).collect(),
         alarms: places,
     })

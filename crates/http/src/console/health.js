@@ -28,10 +28,13 @@ export const isStarved = (signals) => (signals?.cpu_wait ?? 0) > STARVED_PERCENT
 export function findings({ statuses, groups }) {
   /** @type {Finding[]} */
   const found = [];
-  for (const { name: from, unreachable, replication } of statuses) {
+  for (const { name: from, unreachable, heard, replication } of statuses) {
     for (const to of unreachable ?? []) {
+      const other = statuses.find((status) => status.name === to);
+      // This direction works; the replies are lost, which the other node reports.
+      if (other?.heard?.includes(from) && !heard?.includes(to)) continue;
       // Without a report from the other node, the opposite direction is unknown.
-      const isOneWay = statuses.find((status) => status.name === to)?.unreachable?.includes(from) === false;
+      const isOneWay = other?.unreachable?.includes(from) === false || (heard?.includes(to) === true && other?.heard?.includes(from) === false);
       found.push({ kind: "cut", from, to, isOneWay, label: "✕", text: `${from} cannot reach ${to}${isOneWay ? `, but ${to} reaches ${from}` : ""}` });
     }
     for (const { node: to, entries, ms } of replication?.lags ?? []) {

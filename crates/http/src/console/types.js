@@ -19,6 +19,7 @@
  * @property {string[]} failures
  * @property {number} uptime_ms
  * @property {?string[]} unreachable
+ * @property {string[]} [heard]
  * @property {?string} resp
  * @property {number} clients
  * @property {number} commands

@@ -43,6 +43,7 @@ const EXPECTED: &str = "
     POST /api/v1/backups operator
     POST /api/v1/backups/{name}/verify operator
     POST /api/v1/backups/{name}/restore admin
+    POST /api/v1/backups/{name}/restore-as admin
     POST /api/v1/backups/{name}/plan operator
     GET /api/v1/backups/{name}/file admin
     POST /api/v1/backups/{name}/upload admin

@@ -232,9 +232,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     pub(crate) async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
         budget::consume().await;
-        self.count_access(|| self.encode(value)?.key());
         let put = || async {
             let (version, encoded) = (self.version(), self.encode(value)?);
+            self.count_access(|| encoded.key());
             if self.has_stale_unique_index(&encoded) {
                 return write_in_transaction(self.catalog()?, &self.table, &encoded, (ttl_ms, when)).await;
             }

@@ -85,7 +85,7 @@ async fn a_global_server_fails_over_when_its_node_stops_or_is_lost() {
     lost.shutdown().await;
 }
 
-async fn http_get(node: &Node, route: &str) -> String {
+pub(crate) async fn http_get(node: &Node, route: &str) -> String {
     let mut stream = TcpStream::connect(node.http_addr().unwrap()).await.unwrap();
     stream
         .write_all(format!("GET /api/v1/{route} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())

@@ -3,13 +3,16 @@
 use mnemon::backup::{Mode, RestorePlan};
 use mnemon::{Error, Node};
 
-use crate::cluster::{cluster, stop};
+use crate::cluster::{cluster_with, stop};
+use crate::global::http_get;
 use crate::placements::{EVENTUAL, STRONG, define};
 use crate::remote_commands::Client;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_protected_table_survives_on_every_placement_and_is_restored_beside_itself() {
-    let nodes = cluster("protected", 2).await;
+    let nodes =
+        cluster_with("protected", 2, |builder| builder.resp(([127, 0, 0, 1], 0).into()).password("operator"))
+            .await;
     let node = &nodes[1];
     let mut client = Client::connect(node, 0).await;
     for name in STRONG.into_iter().chain(EVENTUAL) {
@@ -41,7 +44,7 @@ async fn a_protected_table_survives_on_every_placement_and_is_restored_beside_it
 
 #[tokio::test]
 async fn a_programs_changes_slow_queries_and_hot_keys_are_reported() {
-    let node = Node::builder().start().await.unwrap();
+    let node = Node::builder().http(([127, 0, 0, 1], 0).into()).start().await.unwrap();
     let (catalog, table) = (node.catalog(), node.create_table::<(u8, u8)>("t").await.unwrap());
     catalog.diagnostics.set_limits(0, 0);
     for _ in 0..10_000 {
@@ -56,6 +59,11 @@ async fn a_programs_changes_slow_queries_and_hot_keys_are_reported() {
     );
     table.clear().await.unwrap();
     node.drop_table("t").await.unwrap();
-    let changes = Vec::from_iter(catalog.diagnostics.audit.take().into_iter().map(|change| change.what));
-    assert_eq!(changes, ["create t", "clear t", "drop_table t"]);
+    let audit = http_get(&node, "audit").await;
+    for what in ["create t", "clear t", "drop_table t"] {
+        assert!(
+            audit.contains(&format!(r#""user":"(program)","address":"","what":"{what}","result":"ok""#)),
+            "{audit}"
+        );
+    }
 }

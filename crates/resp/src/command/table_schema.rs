@@ -228,7 +228,9 @@ pub(super) fn protect(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFut
     if !is_on && !is("off", arg(args, 2)) {
         return Err(Answer::error("ERR usage: T.PROTECT table on|off"));
     }
-    Ok(change(context, |catalog| async move { catalog.admin().change_protection(&name, is_on).await }))
+    Ok(change(context, |catalog| async move {
+        catalog.admin().change_mark(&name, mnemon_table::Mark::Protected(is_on)).await
+    }))
 }
 
 /// `T.TTL table ms|none`

@@ -7,39 +7,37 @@ use crate::answer::Answer;
 use crate::command::{Command, Found, flag};
 use crate::protocol::{Args, Version};
 
-impl Session {
-    /// Runs a command that has the flag `AUDITED`.
-    #[inline(never)]
-    pub(super) fn execute_audited(&mut self, found: Found, args: Args<'_>) -> Execution {
-        let changes = found.map(|(_, command)| self.audited_changes(command, args)).unwrap_or_default();
-        let execution = self.execute_unaudited(found, args);
-        if changes.is_empty() || matches!(execution, Execution::Behind(_)) {
-            return execution;
-        }
-        let (catalog, client) = (&self.host.catalog, &self.client_handle.peer);
-        let pending = PendingAudit::begin(catalog, self.user.name(), client, changes.join("; "));
-        let end = move |answer: Answer| {
-            pending.end(&result(&answer));
-            answer
-        };
-        match execution {
-            Execution::Done(answer) => Execution::Done(end(answer)),
-            Execution::Later(answering) => Execution::Later(Box::pin(async move { end(answering.await) })),
-            other => other,
-        }
+/// Runs a command that has the flag `AUDITED`.
+#[inline(never)]
+pub(super) fn execute(session: &mut Session, found: Found, args: Args<'_>) -> Execution {
+    let changes = found.map(|(_, command)| changes_of(session, command, args)).unwrap_or_default();
+    let execution = super::dispatch(session, found, args);
+    if changes.is_empty() || matches!(execution, Execution::Behind(_)) {
+        return execution;
     }
+    let (catalog, client) = (&session.host.catalog, &session.client_handle.peer);
+    let pending = PendingAudit::begin(catalog, session.user.name(), client, changes.join("; "));
+    let end = move |answer: Answer| {
+        pending.end(&result(&answer));
+        answer
+    };
+    match execution {
+        Execution::Done(answer) => Execution::Done(end(answer)),
+        Execution::Later(answering) => Execution::Later(Box::pin(async move { end(answering.await) })),
+        other => other,
+    }
+}
 
-    /// The changes that a command makes now. Those of a transaction are made by `EXEC`.
-    fn audited_changes(&self, command: &Command, args: Args<'_>) -> Vec<String> {
-        match (&self.queue, command.name == "exec") {
-            (Some(queue), true) => queue
-                .with_databases(self.number)
-                .filter(|(command, ..)| command.has(flag::AUDITED))
-                .map(|(command, args, database)| describe(command, args, database))
-                .collect(),
-            (None, false) if self.authenticated => vec![describe(command, args, self.number)],
-            _ => Vec::new(),
-        }
+/// The changes that a command makes now. Those of a transaction are made by `EXEC`.
+fn changes_of(session: &Session, command: &Command, args: Args<'_>) -> Vec<String> {
+    match (&session.queue, command.name == "exec") {
+        (Some(queue), true) => queue
+            .with_databases(session.number)
+            .filter(|(command, ..)| command.has(flag::AUDITED))
+            .map(|(command, args, database)| describe(command, args, database))
+            .collect(),
+        (None, false) if session.authenticated => vec![describe(command, args, session.number)],
+        _ => Vec::new(),
     }
 }
 

@@ -98,8 +98,11 @@ async fn fail(cluster: &Rc<Cluster>, failure: &str, cells: &[Cell]) {
             cluster.join(FAILING);
         }
         "all nodes stop" => {
+            // A node that restarted at once could fetch rows from one that is still stopping.
+            let held = Vec::from_iter((0..FAILING).map(|node| cluster.hold(node)));
             let stops = join_all(cluster.members().into_iter().map(|node| cluster.terminate(node)));
             timeout(Duration::from_secs(5), stops).await.expect("no node waits for another that is stopping");
+            drop(held);
             within(30, cluster, "a start without n3", async || {
                 (0..FAILING).all(|node| cluster.is_ready(node))
             })

@@ -99,9 +99,9 @@ mod tests {
         let catalog = Catalog::local(Box::new(ManualClock::at(5)));
         let begin = |what: &str| PendingAudit::begin(&catalog, "ada", "here", what.to_owned());
         (0..3).for_each(|_| begin("FLUSHALL").end("ok"));
-        drop(begin("T.DROP t"));
+        drop(begin("drop_table t"));
         let taken = catalog.diagnostics.audit.take();
         let found = Vec::from_iter(taken.iter().map(|of| (of.what.as_str(), of.result.as_str(), of.repeats)));
-        assert_eq!(found, [("FLUSHALL", "ok", 2), ("T.DROP t", "unknown", 0)]);
+        assert_eq!(found, [("FLUSHALL", "ok", 2), ("drop_table t", "unknown", 0)]);
     }
 }

@@ -1,5 +1,7 @@
 //! Dispatches schema changes. A node without a replica forwards them.
 
+use std::sync::Arc;
+
 use mnemon_control::FormatLevel;
 
 use crate::admin::Admin;
@@ -71,8 +73,20 @@ impl Admin {
             Alteration::LoadOrder(order) => {
                 self.change_setting(name, |schema| schema.load_order(*order)).await?
             }
-            Alteration::Annotation { old, new } => self.replace_annotation(name, old, new).await?,
-            Alteration::LockEpoch { old, new } => self.replace_lock_epoch(name, *old, *new).await?,
+            Alteration::Annotation { old, new } => {
+                let change = |schema: &Schema| match schema.annotation().unwrap_or_default() {
+                    current if current == old || current == new => schema.alter().annotation(new).build(),
+                    _ => Err(TableError::Conflict),
+                };
+                self.change_settings(name, &Arc::default(), &change).await?;
+            }
+            Alteration::LockEpoch { old, new } => {
+                let change = |schema: &Schema| {
+                    (schema.lock_epoch() == *old).then_some(()).ok_or(TableError::Conflict)?;
+                    schema.alter().lock_epoch(*new).build()
+                };
+                self.change_settings(name, &Arc::default(), &change).await?;
+            }
             Alteration::Protection(is_on) => {
                 self.change_setting(name, |schema| schema.protected(*is_on)).await?
             }

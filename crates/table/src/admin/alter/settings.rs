@@ -18,6 +18,27 @@ use crate::table_version::TableVersion;
 
 type SettingsChange<'c> = &'c (dyn Fn(&Schema) -> Result<Schema, TableError> + Sync);
 
+/// A setting that restricts the use of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// See [`Schema::is_protected`].
+    Protected(bool),
+    /// See [`Schema::lock_epoch`].
+    LockEpoch {
+        /// The expected epoch.
+        old: Option<u64>,
+        /// Its replacement.
+        new: Option<u64>,
+    },
+}
+
+/// Makes a change here, or on a node that has a replica.
+fn alter<'f>(admin: &'f Admin, name: &'f str, alteration: Alteration) -> Boxed<'f, ()> {
+    let own = alteration.clone();
+    let here = Box::pin(async move { admin.alter_here(name, &own).await.map(drop) });
+    Box::pin(admin.alter_anywhere(name, alteration, here))
+}
+
 impl Admin {
     /// Changes the time to live for future writes. Existing records keep their expiry.
     ///
@@ -65,8 +86,7 @@ impl Admin {
     /// # Errors
     /// `NoTable`; `NeedsUpgrade`.
     pub fn change_table_load_order<'f>(&'f self, name: &'f str, order: i32) -> Boxed<'f, ()> {
-        let here = Box::pin(self.change_setting(name, move |schema| schema.load_order(order)));
-        Box::pin(self.alter_anywhere(name, Alteration::LoadOrder(order), here))
+        alter(self, name, Alteration::LoadOrder(order))
     }
 
     /// Replaces a table's annotation if it equals `old`. A missing annotation counts as empty.
@@ -74,66 +94,21 @@ impl Admin {
     /// # Errors
     /// `Conflict` if it differs; `NoTable`; `NeedsUpgrade`.
     pub fn change_table_annotation<'f>(&'f self, name: &'f str, old: &'f str, new: &'f str) -> Boxed<'f, ()> {
-        let alteration = Alteration::Annotation { old: old.to_owned(), new: new.to_owned() };
-        Box::pin(self.alter_anywhere(name, alteration, self.replace_annotation(name, old, new)))
+        alter(self, name, Alteration::Annotation { old: old.to_owned(), new: new.to_owned() })
     }
 
-    pub(super) fn replace_annotation<'f>(
-        &'f self,
-        name: &'f str,
-        old: &'f str,
-        new: &'f str,
-    ) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let change = |schema: &Schema| match schema.annotation().unwrap_or_default() {
-                current if current == old || current == new => schema.alter().annotation(new).build(),
-                _ => Err(TableError::Conflict),
-            };
-            self.change_settings(name, &Arc::default(), &change).await
-        })
-    }
-
-    /// Marks a table as [protected](Schema::is_protected), or removes the mark.
+    /// Sets or removes a mark on a table.
     ///
     /// # Errors
-    /// `NoTable`; `NeedsUpgrade`.
-    pub fn change_protection<'f>(&'f self, name: &'f str, is_on: bool) -> Boxed<'f, ()> {
+    /// `Conflict` if the lock epoch is not the expected one; `NoTable`; `NeedsUpgrade`.
+    pub fn change_mark<'f>(&'f self, name: &'f str, mark: Mark) -> Boxed<'f, ()> {
+        let (level, alteration) = match mark {
+            Mark::Protected(is_on) => (FormatLevel::PROTECTED_TABLES, Alteration::Protection(is_on)),
+            Mark::LockEpoch { old, new } => (FormatLevel::EXPLICIT_LOCKS, Alteration::LockEpoch { old, new }),
+        };
         Box::pin(async move {
-            self.router.require_level(FormatLevel::PROTECTED_TABLES).await?;
-            let here = Box::pin(self.change_setting(name, move |schema| schema.protected(is_on)));
-            self.alter_anywhere(name, Alteration::Protection(is_on), here).await
-        })
-    }
-
-    /// Replaces a table's [lock epoch](Schema::lock_epoch) if it equals `old`.
-    ///
-    /// # Errors
-    /// `Conflict` if it differs; `NoTable`; `NeedsUpgrade`.
-    pub fn change_lock_epoch<'f>(
-        &'f self,
-        name: &'f str,
-        old: Option<u64>,
-        new: Option<u64>,
-    ) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            self.router.require_level(FormatLevel::EXPLICIT_LOCKS).await?;
-            let here = self.replace_lock_epoch(name, old, new);
-            self.alter_anywhere(name, Alteration::LockEpoch { old, new }, here).await
-        })
-    }
-
-    pub(super) fn replace_lock_epoch<'f>(
-        &'f self,
-        name: &'f str,
-        old: Option<u64>,
-        new: Option<u64>,
-    ) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let change = |schema: &Schema| {
-                (schema.lock_epoch() == old).then_some(()).ok_or(TableError::Conflict)?;
-                schema.alter().lock_epoch(new).build()
-            };
-            self.change_settings(name, &Arc::default(), &change).await
+            self.router.require_level(level).await?;
+            alter(self, name, alteration).await
         })
     }
 

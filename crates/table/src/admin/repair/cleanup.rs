@@ -49,7 +49,7 @@ impl Admin {
                 tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
             }
             self.repair_ram_placeholders().await;
-            self.forget_settled_departures().await;
+            forget_settled_departures(self).await;
             let mut suspects = BTreeMap::new();
             for (number, name, table) in self.directory().unreferenced_tables() {
                 let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
@@ -69,24 +69,6 @@ impl Admin {
                 }
             }
         })
-    }
-
-    /// Forgets the departures whose rows are gone. A replica that lags or is being rebuilt may still receive the rows,
-    /// and may then be the one that has to delete them.
-    async fn forget_settled_departures(&self) {
-        let Some(cluster) = self.router.cluster() else { return };
-        let is_current = async |group| match cluster.replica(group) {
-            Some(replica) => matches!(timeout(CATCH_UP_WITHIN, replica.read()).await, Ok(Ok(()))),
-            None => !cluster.is_to_be_here(group),
-        };
-        let mut settled = self.directory().settled_departures();
-        let groups = BTreeSet::from_iter(settled.iter().map(|(group, _)| *group));
-        let checks = groups.into_iter().map(async |group| is_current(group).await.then_some(group));
-        let current = BTreeSet::from_iter(join_all(checks).await.into_iter().flatten());
-        settled.retain(|(group, _)| current.contains(group));
-        if !settled.is_empty() {
-            self.directory.write().forget_if_settled(&settled);
-        }
     }
 
     /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a
@@ -145,4 +127,22 @@ pub(in crate::admin) async fn lift_if_aborted(
     // The main group's log is authoritative: this call fails with `NoTable` if the move has completed.
     main.change_guarded(GuardedChange::Unfence { table: placeholder, fence: fence.id }).await?;
     group.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await
+}
+
+/// Forgets the departures whose rows are gone. A replica that lags or is being rebuilt may still receive the rows,
+/// and may then be the one that has to delete them.
+async fn forget_settled_departures(admin: &Admin) {
+    let Some(cluster) = admin.router.cluster() else { return };
+    let is_current = async |group| match cluster.replica(group) {
+        Some(replica) => matches!(timeout(CATCH_UP_WITHIN, replica.read()).await, Ok(Ok(()))),
+        None => !cluster.is_to_be_here(group),
+    };
+    let mut settled = admin.directory().settled_departures();
+    let groups = BTreeSet::from_iter(settled.iter().map(|(group, _)| *group));
+    let checks = groups.into_iter().map(async |group| is_current(group).await.then_some(group));
+    let current = BTreeSet::from_iter(join_all(checks).await.into_iter().flatten());
+    settled.retain(|(group, _)| current.contains(group));
+    if !settled.is_empty() {
+        admin.directory.write().forget_if_settled(&settled);
+    }
 }

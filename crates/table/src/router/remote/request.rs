@@ -137,7 +137,7 @@ pub(crate) enum Write {
 }
 
 /// A change of a table's schema.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Alteration {
     AddIndex(String),
     DropIndex(String),
