@@ -47,16 +47,21 @@ impl Retention<'_> {
         let (now, keep) = (self.latest_name(), self.keep.max(1));
         let mut own = Vec::from_iter(backups.iter().filter(|backup| is_scheduled(self.series, &backup.name)));
         own.sort_unstable_by_key(|backup| (backup.name <= now, &backup.name));
-        let (mut newer_complete, mut largest, mut covered, mut removed) = (0, 0, HashSet::new(), Vec::new());
+        let (mut newer_complete, mut covered, mut removed) = (0, HashSet::new(), Vec::new());
+        let (mut largest, mut largest_complete) = (0, 0);
         for (newer, Stored { name, bytes, tables }) in own.into_iter().rev().enumerate() {
+            let has_more_data = |than: u64| *bytes > if self.is_newest_empty { than } else { 2 * than };
             let is_needed = if is_partial(name) {
-                newer < keep || newer_complete == 0 && tables.iter().any(|table| !covered.contains(table))
+                let has_other_table =
+                    newer_complete == 0 && tables.iter().any(|table| !covered.contains(table));
+                newer < keep || has_other_table || has_more_data(largest)
             } else {
                 newer_complete += 1;
-                let has_more_data = *bytes > if self.is_newest_empty { largest } else { 2 * largest };
-                largest = largest.max(*bytes);
-                newer_complete <= keep || has_more_data
+                let is_needed = newer_complete <= keep || has_more_data(largest_complete);
+                largest_complete = largest_complete.max(*bytes);
+                is_needed
             };
+            largest = largest.max(*bytes);
             if is_needed || self.is_recent(name) {
                 covered.extend(tables);
             } else {
@@ -168,6 +173,8 @@ mod tests {
         let empty = Retention { is_newest_empty: true, ..keeping(1, 4) };
         assert_eq!(empty.plan_offsite(&small[3], &small[..3]).obsolete, names(&[1, 3].map(complete)));
         assert_eq!(keeping(1, 4).obsolete(&small), names(&small[..3]));
+        let damaged = [Stored { bytes: 5_100, ..partial(1, &[]) }, sized((4, 5_000))];
+        assert!(empty.obsolete(&damaged).is_empty());
         let refilling = [(1, 90_000), (2, 99_000), (3, 6_000), (4, 7_000)].map(sized);
         assert_eq!(keeping(1, 4).obsolete(&refilling), names(&[1, 3].map(complete)));
     }

@@ -56,9 +56,7 @@ struct Replay {
     logged: HashMap<TableId, Vec<LoggedOp>>,
     /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
     cleared: HashMap<TableId, u64>,
-    /// The clocks of the entries seen so far, per table. Used to skip entries that a checkpoint copied to the
-    /// end of the log.
-    carried: HashMap<TableId, HashSet<u64>>,
+    seen: SeenCommits,
     /// Tables that were swapped since their checkpoints.
     swapped: swap::SwappedTables,
     clock: u64,
@@ -91,13 +89,25 @@ impl Replay {
             || self.cleared.get(&table).is_some_and(|at| clock < *at)
             || self.rows.get(&table).is_some_and(|rows| clock <= *rows)
     }
+}
 
-    /// Whether an entry with this clock was already seen for the table, and records the clock as seen.
-    /// Duplicates occur because checkpoints copy entries to the end of the log.
-    fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
-        let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
-        let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();
-        !self.carried.entry(table).or_insert_with(clocks).insert(clock)
+/// The clocks of the commits that have been replayed. A checkpoint can copy a commit to the end of the log.
+#[derive(Default)]
+struct SeenCommits {
+    /// Most logs have no copies, so these enter `indexed` only when one appears.
+    recent: Vec<u64>,
+    indexed: HashSet<u64>,
+}
+
+impl SeenCommits {
+    /// Records a commit. Returns `false` if it is a copy of one that was recorded before.
+    fn insert(&mut self, commit: &LoggedCommit<'_>) -> bool {
+        if !commit.is_carried {
+            self.recent.push(commit.clock);
+            return true;
+        }
+        self.indexed.extend(self.recent.drain(..));
+        self.indexed.insert(commit.clock)
     }
 }
 
@@ -258,7 +268,9 @@ impl Store {
                     replay.time = (clock, time_ms);
                 }
                 let logged = LoggedCommit { clock, bytes, ops, is_carried: record.stream == CARRIED_STREAM };
-                self.queue_commit(&logged, replay);
+                if replay.seen.insert(&logged) {
+                    self.queue_commit(&logged, replay);
+                }
                 Ok(())
             }
             Entry::Schema(change) => self.replay_schema(&change, replay),
@@ -278,10 +290,14 @@ impl Store {
             let Ok(copy) = self.copy(table) else { continue };
             // Log entries of a RAM-only table date from when it was disk-backed, or from an unfinished
             // storage change.
-            if is_in || copy.disc().is_none() || commit.is_carried && replay.is_duplicate(table, clock) {
+            if is_in || copy.disc().is_none() {
                 continue;
             }
-            replay.carried.entry(table).and_modify(|seen| seen.extend([clock]));
+            // A repair without a manifest can meet the copy of a commit after the originals of later ones.
+            let is_later =
+                |logged: &&LoggedOp| commit.is_carried && entry::clock(&logged.bytes) > Some(clock);
+            let queue = replay.logged.entry(table).or_default();
+            let later = queue.split_off(queue.len() - queue.iter().rev().take_while(is_later).count());
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
             if is_cleared && swaps.is_empty() {
                 // The old contents need not be read, so it does not matter if they are damaged.
@@ -293,7 +309,11 @@ impl Store {
             }
             copy.last_logged.fetch_max(clock, Ordering::SeqCst);
             let bytes = shared.get_or_insert_with(|| bytes.into()).clone();
-            replay.logged.entry(table).or_default().push(LoggedOp { home: table, bytes });
+            replay
+                .logged
+                .entry(table)
+                .or_default()
+                .extend(iter::once(LoggedOp { home: table, bytes }).chain(later));
         }
         swaps.into_iter().for_each(|pair| replay.swap_rows(pair, &holding));
     }

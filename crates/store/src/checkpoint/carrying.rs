@@ -18,7 +18,7 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::journal::Journal;
 use crate::journal::entry::{self, Entry};
-use crate::{Op, Store, TableOp};
+use crate::{Op, Store};
 
 /// Half of the largest segment that the log reserves for deletions.
 const MAX_BYTES: usize = 8 << 20;
@@ -100,21 +100,20 @@ fn needed_entries(
         if record.stream != StreamId::LOCAL && record.stream != CARRIED_STREAM {
             continue;
         }
-        let (clock, Entry::Commit { ops, .. }) = entry::decode(bytes)? else { continue };
-        let is_needed = |op: &TableOp<'_>| {
-            tables.iter().any(|table| table.copy.id() == op.table && clock > table.saved_clock)
-        };
-        if !ops.iter().any(is_needed) || !entries.clocks.insert(clock) {
+        let (clock, Entry::Commit { time_ms, mut ops }) = entry::decode(bytes)? else { continue };
+        let is_needed = |id| tables.iter().any(|table| table.copy.id() == id && clock > table.saved_clock);
+        // The other tables may be swapped before the copy is appended, so it must not name them.
+        ops.retain(|op| is_needed(op.table) || op.op.other_table().is_some_and(is_needed));
+        if ops.is_empty() || !entries.clocks.insert(clock) {
             obsolete_bytes += bytes.len();
             continue;
         }
         entries.bytes += bytes.len() + OVERHEAD_BYTES;
-        // Recovery would apply a swap twice.
         let has_swap = ops.iter().any(|op| matches!(op.op, Op::Swap { .. }));
         if record.sequence >= part.end || has_swap || entries.bytes > MAX_BYTES {
             return Ok(None);
         }
-        entries.encoded.push(bytes.to_vec());
+        entries.encoded.push(entry::encode_commit(clock, time_ms, &ops)?);
     }
     Ok((obsolete_bytes > 2 * entries.bytes).then_some(entries))
 }

@@ -42,7 +42,7 @@ pub(super) fn commit(node: &Node, ops: Vec<TableOp<'_>>) {
     }
 }
 
-fn swap_rows(one: usize, other: usize) -> TableOp<'static> {
+pub(super) fn swap_rows(one: usize, other: usize) -> TableOp<'static> {
     TableOp { table: TABLES[one], op: Op::Swap { with: TABLES[other] } }
 }
 

@@ -2,7 +2,7 @@
 
 use mnemon_testkit::Seed;
 
-use super::exchanging::{TABLES, all, commit, count, filled, start};
+use super::exchanging::{TABLES, all, commit, count, filled, start, swap_rows};
 use super::*;
 
 const ROWS: u64 = 20;
@@ -92,6 +92,7 @@ fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_no
         node.perform(&Step::Maintain).unwrap();
         // Counters reveal a commit that is applied twice, or not at all.
         commit(&node, vec![count(0, 1), count(1, 1)]);
+        commit(&node, vec![swap_rows(1, 2)]);
         fill(&node, 2);
         commit(&node, vec![count(0, 1)]);
         node.local.change_schema(&SchemaChange::Drop { table: TABLES[2] }).ready().unwrap().unwrap();
