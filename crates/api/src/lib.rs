@@ -66,7 +66,7 @@ pub struct Status {
     /// The cluster members that this node cannot reach. Absent in older versions.
     #[serde(default)]
     pub unreachable: Option<Vec<String>>,
-    /// Those of them whose messages still arrive.
+    /// The unreachable members whose messages still arrive.
     #[serde(default)]
     pub heard: Vec<String>,
     /// The setting `default_copies`, unless it is `local`.

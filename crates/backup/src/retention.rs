@@ -12,7 +12,7 @@ use crate::names::{PARTIAL, is_partial, is_scheduled, scheduled, scheduled_ms};
 pub(crate) struct Stored {
     pub(crate) name: String,
     pub(crate) bytes: u64,
-    /// Those of its tables that still exist, if known.
+    /// The tables in it that still exist. Empty if unknown.
     pub(crate) tables: Vec<String>,
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct Operation<'o> {
     pub(crate) scope: Scope<'o>,
 }
 
-/// What an operation works on.
+/// The table or node that an operation uses.
 #[derive(Clone, Copy)]
 pub(crate) enum Scope<'o> {
     Table(&'o Table),

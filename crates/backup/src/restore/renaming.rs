@@ -31,7 +31,7 @@ impl Renaming {
         progress: &Progress,
     ) -> Result<Restored, BackupError> {
         let label = self.label_in(&open()?)?;
-        // This mode erases nothing even if someone else creates the table meanwhile.
+        // This mode erases nothing even if another client creates the table meanwhile.
         let plan = RestorePlan::only([label.as_str()], Mode::Keep);
         check_caught_up(catalog, &mut open, &plan)?;
         self.check_name(catalog).await?;

@@ -24,7 +24,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Parses the arguments that follow those of the request.
+    /// Parses the arguments after the request's own.
     pub(crate) fn parse(args: &[Term]) -> Result<Self, ErrorReply> {
         let fields = match args {
             [] => return Ok(Self::default()),

@@ -19,7 +19,7 @@ pub struct SlowCall {
     pub time_ms: u64,
     /// Its duration.
     pub took: Duration,
-    /// What it waited for.
+    /// Its waiting times, by cause.
     pub waits: WaitTimes,
     /// Its name in its interface.
     pub name: String,
