@@ -200,6 +200,16 @@ impl DataDirectory {
         Ok(())
     }
 
+    /// Removes those of `checkpoints` that the manifest does not list. Call it if there was no space to publish them,
+    /// because they would keep a smaller checkpoint from being written.
+    pub fn discard(&self, checkpoints: &[CheckpointRef]) {
+        let is_listed = |file: &String| self.manifest.checkpoints.iter().any(|listed| listed.file() == *file);
+        for file in checkpoints.iter().map(CheckpointRef::file).filter(|file| !is_listed(file)) {
+            // A file that remains is removed with the next manifest.
+            let _ = self.disc.remove(&file);
+        }
+    }
+
     /// Reserves `bytes` of disk space for checkpoints, which need some space before they can free any.
     pub fn keep_reserve(&mut self, bytes: u64) {
         self.reserve_bytes = bytes;

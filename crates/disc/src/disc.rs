@@ -53,6 +53,11 @@ pub trait Disc: Debug + Send + Sync + 'static {
     /// Any operating system error.
     fn list(&self) -> io::Result<Vec<String>>;
 
+    /// The free space in bytes, or `None` if it is unknown.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Unlocks the directory for other users. Afterwards, no holder of this handle may modify anything
     /// through it.
     fn release(&self) {}

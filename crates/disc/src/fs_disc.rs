@@ -77,12 +77,6 @@ impl FsDisc {
         &self.path
     }
 
-    /// The free space, including blocks that only root may use. `None` if the file system reports no size.
-    fn free_bytes(&self) -> Option<u64> {
-        let space = rustix::fs::fstatvfs(&self.directory).ok().filter(|space| space.f_blocks > 0)?;
-        Some(space.f_bfree.saturating_mul(space.f_frsize))
-    }
-
     fn at(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name.contains(['/', '\\', '\0']) || name == "." || name == ".." {
             return Err(io::Error::new(
@@ -95,6 +89,12 @@ impl FsDisc {
 }
 
 impl Disc for FsDisc {
+    /// The free space, including blocks that only root may use. `None` if the file system reports no size.
+    fn free_bytes(&self) -> Option<u64> {
+        let space = rustix::fs::fstatvfs(&self.directory).ok().filter(|space| space.f_blocks > 0)?;
+        Some(space.f_bfree.saturating_mul(space.f_frsize))
+    }
+
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         let path = self.at(name)?;
         // Check the free space first, because a failing preallocation briefly takes all of it. That could

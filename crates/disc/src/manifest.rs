@@ -10,8 +10,8 @@ use crate::fields::{Fields, put_sized};
 use crate::identity::NodeId;
 use crate::log::parse_number;
 
-/// The current manifest format version.
-pub const MANIFEST_FORMAT: u16 = 1;
+/// The newest manifest format version. It is written only if a patch is listed, which older versions would ignore.
+pub const MANIFEST_FORMAT: u16 = 2;
 /// Maximum length of `meta`.
 pub const MAX_META_BYTES: usize = 32 << 20;
 
@@ -34,6 +34,9 @@ pub struct CheckpointRef {
 }
 
 impl CheckpointRef {
+    /// Set in the table ID of a patch: a file that holds only the changes since the table's other file.
+    pub const PATCH: u64 = 1 << 32;
+
     /// Returns the checkpoint's file name.
     #[must_use]
     pub fn file(&self) -> String {
@@ -63,7 +66,7 @@ pub struct Manifest {
     pub generation: u64,
     /// The first log entry that is not in the checkpoints. 1 means that the whole log is needed.
     pub log_from: u64,
-    /// The checkpoints, at most one per table.
+    /// The checkpoints, at most one complete file and one patch per table.
     pub checkpoints: Vec<CheckpointRef>,
     /// Caller-defined metadata, such as the schemas of all tables. At most [`MAX_META_BYTES`].
     pub meta: Vec<u8>,
@@ -84,10 +87,16 @@ pub(crate) fn parse_manifest_name(name: &str) -> Option<u64> {
 }
 
 impl Manifest {
+    /// Whether some table is saved with a [patch](CheckpointRef::PATCH).
+    #[must_use]
+    pub fn has_patch(&self) -> bool {
+        self.checkpoints.iter().any(|file| file.table & CheckpointRef::PATCH != 0)
+    }
+
     fn encode(&self, node: NodeId) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64 + self.checkpoints.len() * CHECKPOINT_LEN + self.meta.len());
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&MANIFEST_FORMAT.to_le_bytes());
+        bytes.extend_from_slice(&if self.has_patch() { MANIFEST_FORMAT } else { 1 }.to_le_bytes());
         bytes.extend_from_slice(&[0; 6]);
         bytes.extend_from_slice(&node.0);
         bytes.extend_from_slice(&self.generation.to_le_bytes());

@@ -291,6 +291,11 @@ impl Disc {
                     bytes = report.bytes,
                     "checkpoint made"
                 );
+                if directory.manifest().has_patch() {
+                    tracing::warn!(
+                        "a second copy of a table does not fit on the disk; only its changes were saved"
+                    );
+                }
             }
             // A table rewrite ends with its own checkpoint.
             Err(StoreError::WriteLocked(_)) => {}

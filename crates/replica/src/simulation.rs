@@ -6,6 +6,7 @@
 mod addresses;
 mod announcing;
 mod arbiter;
+mod full_disc;
 mod leases;
 mod names;
 mod node;

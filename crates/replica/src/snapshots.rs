@@ -5,9 +5,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter};
-use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId};
-use mnemon_store::{GroupSnapshot, SavedRows, Store, StoreError};
+use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
+use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
+use mnemon_store::{GroupSnapshot, SavedRows, SavedTable, SnapshotForm, Store, StoreError, TableFiles};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
@@ -83,9 +83,18 @@ pub(crate) struct Writing {
 
 impl Writing {
     pub(crate) fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
-        let files = Staging::new(&self.place, "local");
-        let disc: Arc<dyn Disc> = files.clone();
-        let checkpoints = store.write_snapshot(&self.tables, &self.known, &disc, self.place.1)?;
+        let write = |form| {
+            let files = Staging::new(&self.place, "local");
+            let disc: Arc<dyn Disc> = files.clone();
+            Ok((store.write_snapshot(&self.tables, &self.known, &disc, self.place.1, form)?, files))
+        };
+        let (checkpoints, files) = match write(SnapshotForm::Complete) {
+            Err(StoreError::DiscFull(cause)) => {
+                tracing::warn!(cause, "a snapshot does not fit on the disk; saving only the changes");
+                write(SnapshotForm::Patches)?
+            }
+            written => written?,
+        };
         Ok(UnpublishedSnapshot { snapshot: self.snapshot, checkpoints, files })
     }
 }
@@ -98,7 +107,7 @@ pub(crate) struct SendSnapshotJob {
     message: Message,
     transfer: u64,
     snapshot: Vec<u8>,
-    tables: Vec<(CheckpointRef, Checkpoint)>,
+    tables: Vec<(TableFiles, SavedTable)>,
     /// The tables that a disk-only replica has saved as trees.
     trees: Vec<SavedRows>,
 }
@@ -118,8 +127,8 @@ impl SendSnapshotJob {
         if snapshot.index != message.get_snapshot().get_metadata().index {
             return Err(GroupError::SnapshotSuperseded);
         }
-        let open = |of: &CheckpointRef| Ok((*of, directory.checkpoint(of)?));
-        let tables = manifest.checkpoints.iter().map(open).collect::<Result<_, DiscError>>()?;
+        let open = |of: TableFiles| Ok((of, of.open(&**directory.disc(), directory.node())?));
+        let tables = TableFiles::list(&manifest.checkpoints).map(open).collect::<Result<_, StoreError>>()?;
         let (snapshot, trees) = if store.is_disc_only() {
             let (exported, trees) = store.export_snapshot(&snapshot.tables)?;
             snapshot.tables = exported;
@@ -138,12 +147,18 @@ impl SendSnapshotJob {
         };
         send(&Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&self.snapshot)) })?;
         for (of, checkpoint) in &self.tables {
-            let (table, clock) = (of.table, of.clock);
+            let (table, clock) = (u64::from(of.table().0), of.clock());
             send(&Part::Rows { transfer, table, clock, rows: Vec::new() })?;
             for number in 0..checkpoint.blocks() {
-                let block = checkpoint.read_block(number).map_err(|cause| cause.to_string())?;
-                let rows = block.entries().map(Bytes::new).collect();
-                send(&Part::Rows { transfer, table, clock, rows })?;
+                let sent = checkpoint.read_block(number, |rows| {
+                    send(&Part::Rows {
+                        transfer,
+                        table,
+                        clock,
+                        rows: rows.iter().map(|row| Bytes::new(row)).collect(),
+                    })
+                });
+                sent.map_err(|cause| cause.to_string())??;
             }
         }
         for mut tree in self.trees {

@@ -13,7 +13,7 @@ use mnemon_disc::{CheckpointRef, Disc, DiscError, DiscFile, NodeId};
 /// The name suffix of all staged files.
 const SUFFIX: &str = ".staged";
 
-/// A view of a member's directory that contains only the files of one unpublished snapshot. Dropping it deletes
+/// A view of a member's directory that lists and changes only the files of one unpublished snapshot. Dropping it deletes
 /// the files that are still staged.
 #[derive(Debug)]
 pub(crate) struct Staging {
@@ -73,12 +73,20 @@ impl Staging {
 }
 
 impl Disc for Staging {
+    fn free_bytes(&self) -> Option<u64> {
+        self.disc.free_bytes()
+    }
+
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         self.disc.create(&self.staged_name(name), len)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiscFile>> {
-        self.disc.open(&self.staged_name(name))
+        match self.disc.open(&self.staged_name(name)) {
+            // A patch is compared with the published file that it amends.
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => self.disc.open(name),
+            opened => opened,
+        }
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

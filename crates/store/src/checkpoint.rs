@@ -5,14 +5,15 @@
 //! it appends its entry, and the checkpoint reads the clock after it reads the position. A checkpoint may
 //! also contain later commits; replay skips them by comparing clocks.
 
-mod carrying;
+pub(crate) mod patch;
+pub(crate) mod writing;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_disc::checkpoint::{CheckpointOptions, MAX_META_BYTES};
-use mnemon_disc::{CheckpointRef, DataDirectory, DiscError, StreamId};
+use mnemon_disc::checkpoint::MAX_META_BYTES;
+use mnemon_disc::{DataDirectory, DiscError, StreamId};
 use serde::{Deserialize, Serialize};
 
 use crate::copy::{TableOptions, TableReplica};
@@ -23,18 +24,17 @@ use crate::event::TableId;
 use crate::gate::Damage;
 use crate::index_id::IndexId;
 use crate::journal::Journal;
-use crate::row_image;
-use crate::scan::Scan;
 use crate::schema_job::SchemaJob;
 use crate::snapshot::Snapshot;
 use crate::storage::StorageChange;
 use crate::store::Store;
-use carrying::Unwritten;
+use patch::TableFiles;
+use writing::Writer;
 
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
-/// The log stream to which a checkpoint copies the entries of tables that it cannot write, so that they survive when the
+/// The log stream to which a checkpoint copies the entries of damaged tables, so that they survive when the
 /// older log is purged.
 pub(crate) const CARRIED_STREAM: StreamId = match StreamId::new(1) {
     Some(stream) => stream,
@@ -141,8 +141,8 @@ pub(crate) struct PublishedCheckpoint {
     image: StoreImage,
     /// Log entries before this one are no longer needed.
     log_from: u64,
-    /// Tables that could not be written because the disk is full. They keep their old files and their log
-    /// entries.
+    /// Tables that could not be written because the disk is full. They keep their old files and their part of
+    /// the log.
     skipped_tables: Vec<TableId>,
 }
 
@@ -174,8 +174,8 @@ impl Store {
     /// tables and tables with no commits since their last checkpoint. Blocks the caller on disk I/O, but does
     /// not block writers.
     ///
-    /// If the disk is full, tables that do not fit are skipped, and retried after the others have freed
-    /// space.
+    /// If the disk is full, a table that does not fit is saved as a patch. If that does not fit either, the table is
+    /// skipped, and retried after the others have freed space.
     ///
     /// # Errors
     /// `Disc`, `SnapshotExpired`, `Loading` while a table is being loaded, or `WriteLocked` while one is
@@ -238,7 +238,7 @@ impl Store {
         let mut log_from = journal.log.next();
         let snapshot = self.snapshot(SNAPSHOT_TTL_MS);
         let mut report = CheckpointReport::default();
-        let (mut refs, mut skipped_tables, mut unwritten) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut refs, mut skipped_tables) = (Vec::new(), Vec::new());
         let copies = self.copies();
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
@@ -259,11 +259,10 @@ impl Store {
                 continue;
             }
             let last_logged = copy.last_logged.load(Ordering::SeqCst);
-            let known = file_of(directory, copy);
-            let saved_clock = known.map_or(0, |known| known.clock);
+            let known = TableFiles::find(&directory.manifest().checkpoints, copy.id());
             if let Some(damage) = damage {
                 // Keep the table's file and its log entries for repair.
-                let is_whole = known.is_some_and(|known| known.clock >= last_logged);
+                let is_whole = known.is_some_and(|known| known.clock() >= last_logged);
                 refs.extend(known);
                 match &damage.carried {
                     Some(entries) => self.copy_log_entries(journal, entries)?,
@@ -275,7 +274,8 @@ impl Store {
                 }
                 continue;
             }
-            if let Some(known) = known.filter(|known| known.clock >= last_logged) {
+            let is_final = |known: &TableFiles| !known.can_be_merged(copy.len(), &**directory.disc());
+            if let Some(known) = known.filter(|known| known.clock() >= last_logged).filter(is_final) {
                 refs.push(known);
                 continue;
             }
@@ -285,32 +285,28 @@ impl Store {
             }
             let is_changed = change.is_some_and(|change| change.table == copy.id());
             job.enter("writing to disc", if is_changed { copy.len() as u64 } else { 0 });
-            let written =
-                with_reserve(directory, |directory| self.write_rows(directory, copy, &snapshot, job));
-            let written = match written {
+            let written = match self.save_rows(directory, copy, &snapshot, job) {
                 // Tables that have swapped their rows must be written together or not at all.
-                Err(StoreError::DiscFull(_)) if change.is_none() && copy.swapped() <= saved_clock => {
+                Err(StoreError::DiscFull(_))
+                    if change.is_none() && copy.swapped() <= known.map_or(0, |known| known.clock()) =>
+                {
                     refs.extend(known);
-                    unwritten.push(Unwritten { copy, saved_clock });
+                    log_from = log_from.min(directory.manifest().log_from);
                     skipped_tables.push(copy.id());
                     continue;
                 }
                 written => written?,
             };
             report.tables += 1;
-            report.rows += written.entries;
-            report.bytes += written.bytes;
+            report.rows += written.newest().entries;
+            report.bytes += written.newest().bytes;
             refs.push(written);
         }
-        log_from =
-            carrying::first_needed(self, journal, &unwritten, directory.manifest().log_from..log_from)?;
         journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         let image = self.image(&snapshot, change);
         job.decide()?;
         let meta = image.encode()?;
-        with_reserve(directory, |directory| {
-            directory.publish(log_from, refs.clone(), meta.clone()).map_err(failed)
-        })?;
+        publish(directory, log_from, &refs, &meta)?;
         Ok(PublishedCheckpoint { report, image, log_from, skipped_tables })
     }
 
@@ -342,33 +338,26 @@ impl Store {
         Ok(())
     }
 
-    fn write_rows(
+    /// Writes the table's rows, or a patch if they do not fit.
+    fn save_rows(
         &self,
-        directory: &DataDirectory,
+        directory: &mut DataDirectory,
         copy: &TableReplica,
         snapshot: &Snapshot,
         job: &SchemaJob,
-    ) -> Result<CheckpointRef, StoreError> {
-        let (table, clock) = (u64::from(copy.id().0), snapshot.clock());
-        let options = CheckpointOptions::default();
+    ) -> Result<TableFiles, StoreError> {
         // Store the table's definition in its file too, so that repair can identify it without a manifest.
-        let meta = self.image_of(copy, clock).encode()?;
+        let meta = self.image_of(copy, snapshot.clock()).encode()?;
         let meta = if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() };
-        let mut writer = directory.write_checkpoint(table, clock, meta, options).map_err(failed)?;
-        let mut scan = Scan::for_replay();
-        let mut bytes = Vec::new();
-        let has_rows = !copy.is_vacated();
-        while has_rows && let Some(page) = scan.next_page(self, copy, Some(snapshot))? {
-            for row in &page.rows {
-                bytes.clear();
-                bytes = row_image::encode(row, bytes)?;
-                writer.push(&bytes).map_err(failed)?;
+        let known = TableFiles::find(&directory.manifest().checkpoints, copy.id());
+        let disc = directory.disc().clone();
+        let writer = Writer { store: self, copy, snapshot, disc: &disc, node: directory.node() };
+        match (with_reserve(directory, |_| writer.write(meta.clone(), job)), known) {
+            (Err(full @ StoreError::DiscFull(_)), Some(known)) => {
+                patch::write(&writer, known, meta)?.ok_or(full)
             }
-            job.advance(page.rows.len() as u64);
-            job.check()?;
+            (written, _) => written,
         }
-        let written = writer.finish().map_err(failed)?;
-        Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes })
     }
 
     /// Deletes the on-disk trees that `image` does not list. Deletes nothing while a disk-only table is
@@ -406,9 +395,21 @@ impl Store {
     }
 }
 
-/// The table's published checkpoint.
-fn file_of(directory: &DataDirectory, copy: &TableReplica) -> Option<CheckpointRef> {
-    directory.manifest().checkpoints.iter().find(|of| of.table == u64::from(copy.id().0)).copied()
+/// Publishes the files of a checkpoint, or deletes them if the disk is too full for that.
+fn publish(
+    directory: &mut DataDirectory,
+    log_from: u64,
+    tables: &[TableFiles],
+    meta: &[u8],
+) -> Result<(), StoreError> {
+    let files = Vec::from_iter(tables.iter().flat_map(|table| table.files()));
+    let published = with_reserve(directory, |directory| {
+        directory.publish(log_from, files.clone(), meta.to_vec()).map_err(failed)
+    });
+    if matches!(published, Err(StoreError::DiscFull(_))) {
+        directory.discard(&files);
+    }
+    published
 }
 
 /// Returns why the replica is damaged, if it is. Waits for logged commits to finish first, because a commit

@@ -8,10 +8,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 
-use crate::checkpoint::{StoreImage, failed};
+use crate::checkpoint::StoreImage;
+use crate::checkpoint::patch::{self, TableFiles};
+use crate::checkpoint::writing::Writer;
 use crate::commit::{Applied, Commit, TableOp};
 use crate::copy::TableReplica;
 use crate::encoding;
@@ -19,13 +20,21 @@ use crate::error::StoreError;
 use crate::event::{Batch, Change, TableId};
 use crate::recovery::{Loading, TableLoad};
 use crate::replica::OpResult;
-use crate::row_image;
-use crate::scan::Scan;
+use crate::schema_job::SchemaJob;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 
 /// How long a snapshot may take to be written, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
+
+/// How a snapshot saves the tables that have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotForm {
+    /// Each is written in full.
+    Complete,
+    /// Each keeps its previous file, and only the changes are written. This needs less disk space.
+    Patches,
+}
 
 /// The tables of a group at one moment.
 pub struct GroupSnapshot {
@@ -99,39 +108,24 @@ impl Store {
         known: &[CheckpointRef],
         disc: &Arc<dyn Disc>,
         node: NodeId,
+        form: SnapshotForm,
     ) -> Result<Vec<CheckpointRef>, StoreError> {
         let mut refs = Vec::new();
         for copy in image.copies.iter().filter(|copy| !copy.is_disc_only()) {
-            let known = known.iter().find(|of| of.table == u64::from(copy.id().0));
-            match known.filter(|of| of.clock >= copy.last_logged.load(Ordering::SeqCst)) {
-                Some(known) => refs.push(*known),
-                None => refs.push(self.write_table(image, copy, disc, node)?),
-            }
+            let writer = Writer { store: self, copy, snapshot: &image.snapshot, disc, node };
+            let known = TableFiles::find(known, copy.id());
+            let current = known.filter(|known| known.clock() >= copy.last_logged.load(Ordering::SeqCst));
+            let saved = match (form, current, known) {
+                (SnapshotForm::Complete, Some(files), _) if !files.can_be_merged(copy.len(), &**disc) => {
+                    files
+                }
+                (SnapshotForm::Patches, Some(files), _) => files,
+                (SnapshotForm::Patches, None, Some(known)) => write_smallest(&writer, known)?,
+                _ => writer.write(Vec::new(), &SchemaJob::default())?,
+            };
+            refs.extend(saved.files());
         }
         Ok(refs)
-    }
-
-    fn write_table(
-        &self,
-        image: &GroupSnapshot,
-        copy: &TableReplica,
-        disc: &Arc<dyn Disc>,
-        node: NodeId,
-    ) -> Result<CheckpointRef, StoreError> {
-        let (table, clock) = (u64::from(copy.id().0), image.snapshot.clock());
-        let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
-        let mut writer =
-            CheckpointWriter::create(disc.clone(), &header, CheckpointOptions::default()).map_err(failed)?;
-        let (mut scan, mut bytes) = (Scan::for_replay(), Vec::new());
-        while let Some(page) = scan.next_page(self, copy, Some(&image.snapshot))? {
-            for row in &page.rows {
-                bytes.clear();
-                bytes = row_image::encode(row, bytes)?;
-                writer.push(&bytes).map_err(failed)?;
-            }
-        }
-        let written = writer.finish().map_err(failed)?;
-        Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes })
     }
 
     /// Replaces all tables with the tables of a snapshot whose rows are in the directory. Tables that remain
@@ -162,10 +156,10 @@ impl Store {
         for (position, table) in image.tables.into_iter().enumerate() {
             let id = table.table;
             let copy = self.copy_for_install(&table)?;
-            let checkpoint = checkpoints.iter().find(|of| of.table == u64::from(id.0)).copied();
+            let checkpoint = TableFiles::find(checkpoints, id);
             copy.definition.store(table.definition.into());
             copy.schema_version.store(table.schema_version, Ordering::SeqCst);
-            copy.last_logged.store(checkpoint.map_or(0, |of| of.clock), Ordering::SeqCst);
+            copy.last_logged.store(checkpoint.map_or(0, |of| of.clock()), Ordering::SeqCst);
             copy.swaps.reset(swap_clocks.get(position).copied().unwrap_or(0));
             let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();
@@ -189,5 +183,18 @@ impl Store {
         if copy.is_subscribed() {
             self.send_to_sink(Batch { clock, changes: vec![Change::Swapped { table, with: table }] });
         }
+    }
+}
+
+/// Writes a patch or a complete file, and tries the other if the first choice is impossible.
+fn write_smallest(writer: &Writer<'_>, known: TableFiles) -> Result<TableFiles, StoreError> {
+    let complete = || writer.write(Vec::new(), &SchemaJob::default());
+    // After a clear, the remaining rows are smaller than the removed keys.
+    if 2 * writer.copy.len() as u64 > known.complete.entries {
+        return patch::write(writer, known, Vec::new())?.map_or_else(complete, Ok);
+    }
+    match complete() {
+        Err(full @ StoreError::DiscFull(_)) => patch::write(writer, known, Vec::new())?.ok_or(full),
+        written => written,
     }
 }

@@ -103,6 +103,7 @@ mod versioned;
 
 pub use change_tracker::{ChangeTracker, Keys};
 pub use checkpoint::CheckpointReport;
+pub use checkpoint::patch::{SavedTable, TableFiles};
 pub use clock::{Clock, ClockEvent, ClockStatus, ManualClock, SystemClock};
 pub use collection::Collection;
 pub use commit::{Applied, Before, Check, Commit, Seen, TableOp};
@@ -114,7 +115,7 @@ pub use error::StoreError;
 pub use event::{Batch, Cause, Change, Sink, TableId};
 pub use eviction::{Busy, NodeRanking, Victims};
 pub use group::{Conflict, Conflicts, Group, Holders, NewTable, Occupied, SchemaWatcher};
-pub use group_snapshot::GroupSnapshot;
+pub use group_snapshot::{GroupSnapshot, SnapshotForm};
 pub use guarded_change::{Fence, GuardedChange};
 pub use index::entry_keys;
 pub use index_id::IndexId;

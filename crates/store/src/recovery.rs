@@ -16,12 +16,13 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::log::{Content, Opened, Record};
 use mnemon_disc::time::MonotonicClock;
-use mnemon_disc::{CheckpointRef, DataDirectory, DiscError, LogConfig, StreamId};
+use mnemon_disc::{DataDirectory, DiscError, LogConfig, StreamId};
 
 pub(crate) use loading::TableLoad;
 pub use loading::{LoadFailure, LoadProgress, Loading, StopLoading};
 pub use salvage::{Salvaged, SalvagedTable};
 
+use crate::checkpoint::patch::TableFiles;
 use crate::checkpoint::{CARRIED_STREAM, StoreImage, TableImage, failed};
 use crate::commit::TableOp;
 use crate::disc_only::{Meta, OpenedTree};
@@ -46,7 +47,7 @@ pub struct Recovered {
 /// State collected while replaying the log.
 #[derive(Default)]
 struct Replay {
-    checkpoints: HashMap<TableId, CheckpointRef>,
+    checkpoints: HashMap<TableId, TableFiles>,
     /// For each disk-only table, the clock up to which its tree contains commits.
     rows: HashMap<TableId, u64>,
     /// The errors of tables whose on-disk rows cannot be read.
@@ -56,7 +57,9 @@ struct Replay {
     logged: HashMap<TableId, Vec<LoggedOp>>,
     /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
     cleared: HashMap<TableId, u64>,
-    seen: SeenCommits,
+    /// The clocks of the entries seen so far, per table. Used to skip entries that a checkpoint copied to the
+    /// end of the log.
+    carried: HashMap<TableId, HashSet<u64>>,
     /// Tables that were swapped since their checkpoints.
     swapped: swap::SwappedTables,
     clock: u64,
@@ -85,29 +88,17 @@ struct LoggedCommit<'r> {
 impl Replay {
     /// Whether the table's on-disk state already reflects the commit with this clock.
     fn holds(&self, table: TableId, clock: u64) -> bool {
-        self.checkpoints.get(&table).is_some_and(|of| clock <= of.clock)
+        self.checkpoints.get(&table).is_some_and(|of| clock <= of.clock())
             || self.cleared.get(&table).is_some_and(|at| clock < *at)
             || self.rows.get(&table).is_some_and(|rows| clock <= *rows)
     }
-}
 
-/// The clocks of the commits that have been replayed. A checkpoint can copy a commit to the end of the log.
-#[derive(Default)]
-struct SeenCommits {
-    /// Most logs have no copies, so these enter `indexed` only when one appears.
-    recent: Vec<u64>,
-    indexed: HashSet<u64>,
-}
-
-impl SeenCommits {
-    /// Records a commit. Returns `false` if it is a copy of one that was recorded before.
-    fn insert(&mut self, commit: &LoggedCommit<'_>) -> bool {
-        if !commit.is_carried {
-            self.recent.push(commit.clock);
-            return true;
-        }
-        self.indexed.extend(self.recent.drain(..));
-        self.indexed.insert(commit.clock)
+    /// Whether an entry with this clock was already seen for the table, and records the clock as seen.
+    /// Duplicates occur because checkpoints copy entries to the end of the log.
+    fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
+        let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
+        let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();
+        !self.carried.entry(table).or_insert_with(clocks).insert(clock)
     }
 }
 
@@ -163,12 +154,11 @@ impl Store {
                 self.remove_unlisted_trees(&named)?;
             }
         }
-        for of in &manifest.checkpoints {
-            let Ok(table) = u32::try_from(of.table).map(TableId) else { continue };
+        for files in TableFiles::list(&manifest.checkpoints) {
             // A checkpoint without a table belongs to a dropped table.
-            let Ok(copy) = self.copy(table) else { continue };
-            copy.last_logged.store(of.clock, Ordering::SeqCst);
-            replay.checkpoints.insert(table, *of);
+            let Ok(copy) = self.copy(files.table()) else { continue };
+            copy.last_logged.store(files.clock(), Ordering::SeqCst);
+            replay.checkpoints.insert(files.table(), files);
         }
         let opened = directory
             .open_log(config, monotonic_clock, |record| self.replay(&record, &mut replay).map_err(Failure));
@@ -268,9 +258,7 @@ impl Store {
                     replay.time = (clock, time_ms);
                 }
                 let logged = LoggedCommit { clock, bytes, ops, is_carried: record.stream == CARRIED_STREAM };
-                if replay.seen.insert(&logged) {
-                    self.queue_commit(&logged, replay);
-                }
+                self.queue_commit(&logged, replay);
                 Ok(())
             }
             Entry::Schema(change) => self.replay_schema(&change, replay),
@@ -290,14 +278,9 @@ impl Store {
             let Ok(copy) = self.copy(table) else { continue };
             // Log entries of a RAM-only table date from when it was disk-backed, or from an unfinished
             // storage change.
-            if is_in || copy.disc().is_none() {
+            if is_in || copy.disc().is_none() || commit.is_carried && replay.is_duplicate(table, clock) {
                 continue;
             }
-            // A repair without a manifest can meet the copy of a commit after the originals of later ones.
-            let is_later =
-                |logged: &&LoggedOp| commit.is_carried && entry::clock(&logged.bytes) > Some(clock);
-            let queue = replay.logged.entry(table).or_default();
-            let later = queue.split_off(queue.len() - queue.iter().rev().take_while(is_later).count());
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
             if is_cleared && swaps.is_empty() {
                 // The old contents need not be read, so it does not matter if they are damaged.
@@ -309,11 +292,7 @@ impl Store {
             }
             copy.last_logged.fetch_max(clock, Ordering::SeqCst);
             let bytes = shared.get_or_insert_with(|| bytes.into()).clone();
-            replay
-                .logged
-                .entry(table)
-                .or_default()
-                .extend(iter::once(LoggedOp { home: table, bytes }).chain(later));
+            replay.logged.entry(table).or_default().push(LoggedOp { home: table, bytes });
         }
         swaps.into_iter().for_each(|pair| replay.swap_rows(pair, &holding));
     }

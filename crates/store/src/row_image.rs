@@ -26,6 +26,24 @@ enum ValueImage<'a> {
     Collection(#[serde(with = "crate::collection::formats")] Arc<Collection>),
 }
 
+/// The fields that precede a row's value.
+#[derive(Deserialize)]
+pub(crate) struct Head<'a> {
+    pub(crate) version: u64,
+    pub(crate) expires_at: Option<u64>,
+    #[serde(borrow, with = "serde_bytes")]
+    pub(crate) key: &'a [u8],
+}
+
+/// Decodes a row's head without its value.
+pub(crate) fn head(bytes: &[u8]) -> Result<Head<'_>, StoreError> {
+    postcard::from_bytes(bytes).map_err(invalid)
+}
+
+fn invalid(cause: postcard::Error) -> StoreError {
+    StoreError::Encoding(format!("a row in a checkpoint or backup is invalid: {cause}"))
+}
+
 /// Appends a row's bytes to a buffer.
 ///
 /// # Errors
@@ -45,9 +63,7 @@ pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding`.
 pub fn decode(bytes: &[u8]) -> Result<Row, StoreError> {
-    let image: RowImage<'_> = postcard::from_bytes(bytes).map_err(|cause| {
-        StoreError::Encoding(format!("a row in a checkpoint or backup is invalid: {cause}"))
-    })?;
+    let image: RowImage<'_> = postcard::from_bytes(bytes).map_err(invalid)?;
     Ok(match image.value {
         ValueImage::Bytes(body) => Row::bytes(image.version, image.expires_at, image.key, body),
         ValueImage::Collection(value) => Row::collection(image.version, image.expires_at, image.key, value),

@@ -3,7 +3,11 @@
 //!
 //! When the disk is full, it makes reservations fail and retries periodically, so writes resume
 //! automatically.
+//!
+//! The log leaves as much space free as it and the checkpoint patches occupy. Only a checkpoint can turn deleted rows
+//! into free space, and that is the most that its patches usually need.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,7 +18,9 @@ use super::segment::{parse_spare_name, spare_name};
 use super::shared::Shared;
 use super::state::LogState;
 use super::worker_run::WorkerKind;
+use crate::checkpoint::parse_checkpoint_name;
 use crate::error::DiscError;
+use crate::manifest::CheckpointRef;
 
 /// The number of segments reserved for entries that free space.
 const RESERVED_SEGMENTS: usize = 1;
@@ -48,10 +54,17 @@ impl Preparer {
         let Some(job) = self.job() else {
             return Ok(false);
         };
+        let remove = |name: &str| self.shared.disc.remove(name).map_err(DiscError::io("remove", name));
+        let has_spare = !self.shared.state.lock().spares.is_empty();
         let made = match job {
-            Job::Remove(name) => {
-                let removed = self.shared.disc.remove(&name).map_err(DiscError::io("remove", &name));
-                return removed.map(|()| true);
+            Job::Remove(name) => return remove(&name).map(|()| true),
+            // Writes to this segment would let the patches outgrow their space. Deletions need only one segment.
+            Job::Recycle(name)
+                if has_spare
+                    && self.shared.disc.free_bytes().is_some_and(|free| self.is_too_little(free))
+                    && self.patch_bytes() > 0 =>
+            {
+                return remove(&name).map(|()| true);
             }
             // If the file cannot be reused, at least free its blocks.
             Job::Recycle(name) => match self.recycle(&name) {
@@ -117,8 +130,33 @@ impl Preparer {
 
     fn create(&self, len: u64) -> Result<Spare, DiscError> {
         let name = self.new_name();
+        if self.shared.disc.free_bytes().is_some_and(|free| free >= len && self.is_too_little(free - len)) {
+            let cause = io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the remaining space is needed for the next checkpoint",
+            );
+            return Err(DiscError::io("preallocate", &name)(cause));
+        }
         let file = self.shared.disc.create(&name, len);
         file.map(|file| Spare { name: name.clone(), file, len }).map_err(DiscError::io("preallocate", &name))
+    }
+
+    /// Whether the next checkpoint may need more than `free` bytes.
+    fn is_too_little(&self, free: u64) -> bool {
+        let state = self.shared.state.lock();
+        // No checkpoint can help while an entry that must not be refused is waiting.
+        let (log_bytes, must_grow) = (state.size(), state.is_demand_urgent);
+        drop(state);
+        !must_grow && free < log_bytes + self.patch_bytes()
+    }
+
+    fn patch_bytes(&self) -> u64 {
+        let disc = &self.shared.disc;
+        let is_patch = |name: &&String| {
+            parse_checkpoint_name(name).is_some_and(|(table, _)| table & CheckpointRef::PATCH != 0)
+        };
+        let names = disc.list().unwrap_or_default();
+        names.iter().filter(is_patch).filter_map(|name| disc.open(name).ok()?.len().ok()).sum()
     }
 
     fn new_name(&self) -> String {
@@ -164,7 +202,7 @@ impl Drop for NotifyOnPanic {
 /// Whether more spare segments are needed.
 fn needs_spares(state: &mut LogState, spares: usize) -> bool {
     if state.room() >= state.demand {
-        state.demand = 0;
+        (state.demand, state.is_demand_urgent) = (0, false);
     }
     state.spares.len() < spares + RESERVED_SEGMENTS || state.demand > 0
 }

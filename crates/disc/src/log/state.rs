@@ -85,6 +85,8 @@ pub(crate) struct LogState {
     /// The free space, in bytes, that rejected reservations need. The preparer adds segments until it is
     /// available.
     pub(crate) demand: u64,
+    /// Whether even an entry that may use the whole reserve was rejected.
+    pub(crate) is_demand_urgent: bool,
     /// The error from allocating a segment. Cleared when allocation succeeds.
     pub(crate) no_space: Option<String>,
     /// The error that keeps the committer from writing its batch. Cleared when the write succeeds.
@@ -153,6 +155,7 @@ impl LogState {
             interval_ms: None,
             due_us: None,
             demand: 0,
+            is_demand_urgent: false,
             no_space: None,
             halted: None,
             failure: None,
@@ -184,6 +187,7 @@ impl LogState {
     /// so that a large entry does not wait for many small files.
     pub(crate) fn request_space(&mut self, purpose: Purpose, bytes: u64) {
         self.grow_spares(bytes.next_power_of_two());
+        self.is_demand_urgent |= purpose == Purpose::Clear;
         self.demand = self.demand.max(bytes + reserved_against(purpose, self.spare_bytes));
     }
 

@@ -211,6 +211,11 @@ impl State {
 }
 
 impl Disc for FaultyDisc {
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.0.lock();
+        state.capacity.map(|capacity| capacity.saturating_sub(state.used()))
+    }
+
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         let size = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
         if let StepOutcome::Fail(cause) = self.step(Some(DirectoryChange::Create(name.to_owned(), size)), len)

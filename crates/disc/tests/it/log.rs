@@ -266,7 +266,7 @@ fn a_reader_follows_the_durable_end() {
 #[test]
 fn a_full_disc_refuses_and_writes_go_on_when_there_is_room() {
     let disc = FaultyDisc::new();
-    disc.set_capacity(Some(4 << 10));
+    disc.set_capacity(Some(8 << 10));
     let (mut opened, _) = open_log(Arc::new(disc.clone()), 1).unwrap();
     let mut entries = Vec::new();
     let full = loop {
@@ -280,6 +280,8 @@ fn a_full_disc_refuses_and_writes_go_on_when_there_is_room() {
     };
     assert!(matches!(full, DiscError::Full { .. }) && full.is_retryable(), "{full}");
     assert!(entries.len() > 15 && opened.log.status().no_space.is_some());
+    let free = mnemon_disc::Disc::free_bytes(&disc).unwrap();
+    assert!(free >= 100 * entries.len() as u64, "{free} bytes are left for a checkpoint");
     assert_eq!(reopened(&disc, 1).unwrap(), entries, "what was refused is not there, the rest can be read");
     disc.set_capacity(None);
     prepare(&mut opened);

@@ -82,7 +82,7 @@ impl Engine {
              succeeds");
     }
 
-    /// Publishes a finished snapshot. On a full disk, it is kept for the next attempt.
+    /// Publishes a finished snapshot. On a full disk, it is discarded, so that a later and smaller one can fit.
     fn publish_snapshot(&mut self) -> Result<(), GroupError> {
         let SnapshotState::Written(from, snapshot) = &self.writing else { return Ok(()) };
         if !self.journal.is_durable(*from) || self.ticks < self.next_snapshot {
@@ -90,6 +90,8 @@ impl Engine {
         }
         match self.journal.publish(snapshot, *from) {
             Err(cause) if cause.is_disc_full() => {
+                self.journal.directory.discard(&snapshot.checkpoints);
+                self.writing = SnapshotState::None;
                 self.delay_snapshot(&cause);
                 return Ok(());
             }

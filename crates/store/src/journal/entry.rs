@@ -52,14 +52,6 @@ pub(super) fn encode(entry: &EntryRef<'_, '_>) -> Result<Vec<u8>, StoreError> {
     encoding::append(entry, bytes)
 }
 
-/// Encodes a commit that has already been applied.
-pub(crate) fn encode_commit(clock: u64, time_ms: u64, ops: &[TableOp<'_>]) -> Result<Vec<u8>, StoreError> {
-    let ops = ops.iter().map(|of| OpRef { table: of.table, op: &of.op }).collect();
-    let mut bytes = encode(&EntryRef::Commit { time_ms, ops })?;
-    set_clock(&mut bytes, clock);
-    Ok(bytes)
-}
-
 pub(super) fn set_clock(bytes: &mut [u8], clock: u64) {
     if let Some(place) = bytes.get_mut(..CLOCK_LEN) {
         place.copy_from_slice(&clock.to_le_bytes());

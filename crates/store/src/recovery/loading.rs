@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use mnemon_disc::checkpoint::Checkpoint;
-use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
+use mnemon_disc::{DataDirectory, Disc, NodeId};
 use parking_lot::Mutex;
 
-use crate::checkpoint::failed;
+use crate::checkpoint::patch::{SavedTable, TableFiles};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
@@ -70,7 +69,7 @@ impl fmt::Display for LoadFailure {
 /// The data that remains to be loaded for a table.
 pub(crate) struct TableLoad {
     pub(super) copy: Arc<TableReplica>,
-    pub(super) checkpoint: Option<CheckpointRef>,
+    pub(super) checkpoint: Option<TableFiles>,
     pub(super) logged: Vec<LoggedOp>,
     pub(super) indexes: BTreeSet<IndexId>,
     /// The error, if the table's on-disk rows cannot be read.
@@ -84,7 +83,7 @@ impl TableLoad {
     /// Describes the loading of a table from a group snapshot, whose checkpoint contains all the table's rows.
     pub(crate) fn of_image(
         copy: Arc<TableReplica>,
-        checkpoint: Option<CheckpointRef>,
+        checkpoint: Option<TableFiles>,
         indexes: Vec<IndexId>,
     ) -> Self {
         let indexes = indexes.into_iter().collect();
@@ -126,7 +125,7 @@ impl TableLoad {
 
     /// Closes the table until it is loaded.
     pub(crate) fn begin(&self) {
-        let rows = self.checkpoint.map_or(0, |of| of.entries);
+        let rows = self.checkpoint.map_or(0, |of| of.files().map(|file| file.entries).sum());
         self.copy.begin_load(rows + self.logged.len() as u64);
     }
 }
@@ -227,7 +226,7 @@ impl fmt::Debug for Loading {
 /// A table whose checkpoint is being read, by several threads.
 struct Reading {
     load: TableLoad,
-    checkpoint: Checkpoint,
+    checkpoint: SavedTable,
     next: AtomicUsize,
     /// The number of blocks not loaded yet.
     left: AtomicUsize,
@@ -335,7 +334,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         let Some(of) = load.checkpoint else { return Some(Task::Finish(load)) };
         let checkpoint = match of.open(self.disc, self.node) {
             Ok(checkpoint) => checkpoint,
-            Err(cause) => return Some(Task::GiveUp(load, failed(cause))),
+            Err(cause) => return Some(Task::GiveUp(load, cause)),
         };
         let blocks = checkpoint.blocks();
         if blocks == 0 {
@@ -394,15 +393,14 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
 
 /// Inserts the rows of a block.
 fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
-    let block = reading.checkpoint.read_block(number).map_err(failed)?;
     let copy = &reading.load.copy;
-    let mut rows = 0;
-    for entry in block.entries() {
-        copy.restore(row_image::decode(entry)?);
-        rows += 1;
-    }
-    copy.advance_load(rows);
-    Ok(())
+    reading.checkpoint.read_block(number, |images| {
+        for image in images {
+            copy.restore(row_image::decode(image)?);
+        }
+        copy.advance_load(images.len() as u64);
+        Ok(())
+    })?
 }
 
 /// Applies an entry's operations on this table's rows, following swaps, and returns the entry's clock.

@@ -6,10 +6,11 @@
 use std::sync::atomic::Ordering;
 
 use mnemon_disc::log::Content;
-use mnemon_disc::{CheckpointRef, DiscError, Salvage};
+use mnemon_disc::{DiscError, Salvage};
 
 use super::loading::TableLoad;
 use super::{Failure, Recovered, Replay};
+use crate::checkpoint::patch::{self, ReplacedKeys, TableFiles};
 use crate::checkpoint::{StoreImage, TableImage};
 use crate::disc_only::{SalvagedEntry, check_all, decode_salvaged};
 use crate::error::StoreError;
@@ -80,16 +81,19 @@ impl Store {
                 damage.extend(broken.map(|cause| (id, None, vec![cause])));
             }
         }
-        for of in salvage.checkpoints() {
-            let Ok(table) = u32::try_from(of.table).map(TableId) else { continue };
-            replay.checkpoints.insert(table, of);
-            let found = self.salvage_rows(salvage, &of, &mut replay)?;
+        for files in TableFiles::list(&salvage.checkpoints()) {
+            let table = files.table();
+            replay.checkpoints.insert(table, files);
+            replay.clock = replay.clock.max(files.clock());
+            let found = self.salvage_rows(salvage, files, &mut replay)?;
             if self.copy(table).is_err() && manifest.is_none() {
                 report.nameless.extend(found.damage);
                 continue;
             }
             if !found.damage.is_empty() {
-                let lost = manifest.map(|_| of.entries.saturating_sub(found.entries));
+                let lost = manifest.map(|_| {
+                    files.files().map(|file| file.entries).sum::<u64>().saturating_sub(found.entries)
+                });
                 damage.push((table, lost, found.damage));
             }
         }
@@ -174,15 +178,26 @@ impl Store {
     fn salvage_rows(
         &self,
         salvage: &Salvage,
-        of: &CheckpointRef,
+        files: TableFiles,
         replay: &mut Replay,
     ) -> Result<mnemon_disc::SalvagedCheckpoint, StoreError> {
-        let table = TableId(u32::try_from(of.table).unwrap_or(u32::MAX));
-        let mut rows = Vec::new();
-        let found = salvage.read_checkpoint(of, |entry| {
-            rows.push(row_image::decode(entry)?);
+        let (table, mut rows, mut replaced) = (files.table(), Vec::new(), ReplacedKeys::default());
+        let read_patch = |patch| {
+            salvage.read_checkpoint(&patch, |entry| {
+                rows.extend(patch::written_row(entry).map(row_image::decode).transpose()?);
+                replaced.insert(entry)
+            })
+        };
+        let in_patch = files.patch.map(read_patch).transpose()?.unwrap_or_default();
+        let mut found = salvage.read_checkpoint(&files.complete, |entry| {
+            rows.extend(Some(row_image::decode(entry)?).filter(|row| !replaced.contains(row.key())));
             Ok::<(), StoreError>(())
         })?;
+        found.entries += in_patch.entries;
+        found.damage.extend(in_patch.damage);
+        if !in_patch.meta.is_empty() {
+            found.meta = in_patch.meta;
+        }
         if self.copy(table).is_err() && salvage.manifest().is_none() && !found.meta.is_empty() {
             self.create_all(StoreImage::decode(&found.meta)?, replay)?;
         }

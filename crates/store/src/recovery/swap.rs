@@ -74,6 +74,7 @@ impl Replay {
                 swap(&mut self.broken, pair);
                 swap(&mut self.logged, pair);
                 swap(&mut self.cleared, pair);
+                swap(&mut self.carried, pair);
                 self.swapped.note(pair);
             }
             // Only one table's checkpoint includes the swap. This happens if the pair was damaged and that

@@ -48,6 +48,7 @@ fn a_checkpoint_on_a_full_disc_frees_what_was_deleted_and_then_writes_the_rest()
         commit(&node, vec![put(place, number)]);
     }
     node.perform(&Step::Maintain).unwrap();
+    // Neither the table nor its changes fit in the reserve.
     commit(&node, vec![put(0, ROWS)]);
     node.sync();
     wait_for_preparer(&node, &disc);
@@ -94,7 +95,17 @@ fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_no
         commit(&node, vec![count(0, 1), count(1, 1)]);
         commit(&node, vec![swap_rows(1, 2)]);
         fill(&node, 2);
-        commit(&node, vec![count(0, 1)]);
+        let key = 100_u64.to_be_bytes().to_vec().into();
+        commit(
+            &node,
+            vec![
+                count(0, 1),
+                TableOp {
+                    table: TABLES[0],
+                    op: Op::Delete { key, cause: mnemon_store::Cause::Delete, version: 0 },
+                },
+            ],
+        );
         node.local.change_schema(&SchemaChange::Drop { table: TABLES[2] }).ready().unwrap().unwrap();
         node.sync();
         wait_for_preparer(&node, &disc);
@@ -107,6 +118,16 @@ fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_no
         assert!(round > 0 || node.directory.manifest().log_from > log_from + 2 * ROWS, "the log is kept");
         let after = disc.restart(if round % 2 == 0 { Fate::Kept } else { Fate::Torn(round) });
         after.set_capacity(None);
+        if round == 0 {
+            let repaired = Store::new(StoreConfig::new(Box::new(mnemon_store::ManualClock::at(1))));
+            let report =
+                repaired.salvage(&mnemon_disc::Salvage::of(Arc::new(after.copy())).unwrap()).unwrap();
+            let rows = |table: &mnemon_store::SalvagedTable| (table.rows, table.lost_rows);
+            assert_eq!(
+                rows(&report.tables[0]),
+                (node.store().copy(TABLES[0]).unwrap().len() as u64, Some(0))
+            );
+        }
         let again = start(&after).unwrap();
         assert_eq!(all(&again), expected, "round {round}");
         commit(&again, vec![count(0, 1)]);
