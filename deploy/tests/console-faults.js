@@ -27,7 +27,8 @@ async function oneWayCut(page, [n1, , n3]) {
   step("A one-way cut between two other nodes is in the headline and in the graph.");
   await api(n3.url, "cut-off", { nodes: ["n2"], one_way: true });
   await open(page, n1.url, "");
-  await page.locator(".topology li", { hasText: "n3 cannot reach n2" }).waitFor();
+  await page.locator(".topology li", { hasText: "n2 cannot reach n3, but n3 reaches n2" }).waitFor();
+  await page.locator(".link.one-way polygon").waitFor();
   await page.locator(".link.cut text").first().waitFor();
   await headline(page, /Degraded: n\d cannot reach/);
   await everyLook(page, "cut");

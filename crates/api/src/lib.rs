@@ -69,6 +69,9 @@ pub struct Status {
     /// The unreachable members whose messages still arrive.
     #[serde(default)]
     pub heard: Vec<String>,
+    /// The unreachable members whose messages a simulated one-way split blocks at this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cut_inbound: Vec<String>,
     /// The setting `default_copies`, unless it is `local`.
     #[serde(default)]
     pub default_copies: Option<String>,
@@ -294,6 +297,9 @@ pub struct Node {
     /// Whether its messages arrive, although the queried node cannot reach it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_heard: bool,
+    /// Whether a simulated one-way split blocks its messages to the queried node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_inbound: bool,
     /// `leader`, `voter` or `follower`. A follower holds the replicated tables but does not vote.
     pub role: String,
     /// Whether it is the queried node.

@@ -229,6 +229,7 @@ mod tests {
         let node = |(number, state): (usize, &&str)| Node {
             is_stalled: *state == "stalled",
             is_heard: false,
+            is_cut_inbound: false,
             name: format!("n{}", number + 1),
             id: String::new(),
             address: String::new(),

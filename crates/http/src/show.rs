@@ -42,6 +42,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         failures,
         uptime_s: uptime_ms / 1000,
         uptime_ms: Some(uptime_ms),
+        cut_inbound: unreachable.iter().filter(|of| of.is_cut_inbound).map(|of| of.name.clone()).collect(),
         heard: unreachable.iter().filter(|of| of.is_heard).map(|of| of.name.clone()).collect(),
         unreachable: Some(unreachable.into_iter().map(|of| of.name).collect()),
         default_copies: catalog.default_copies().map(ToString::to_string),

@@ -250,6 +250,12 @@ impl Links {
         self.0.local.incoming.lock().range((node, 0)..=(node, u64::MAX)).any(|(_, task)| !task.is_finished())
     }
 
+    /// Whether a simulated one-way partition blocks the traffic from `node`.
+    #[must_use]
+    pub fn is_cut_inbound(&self, node: NodeId) -> bool {
+        self.0.local.shared_state.is_cut_inbound(node)
+    }
+
     /// Returns the number of frames sent since startup, including heartbeats.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {

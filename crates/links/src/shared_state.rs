@@ -56,6 +56,11 @@ impl SharedState {
         self.cut.send_replace(Cut { nodes: nodes.iter().copied().collect(), is_one_way });
     }
 
+    pub(crate) fn is_cut_inbound(&self, node: NodeId) -> bool {
+        let cut = self.cut.borrow();
+        cut.is_one_way && cut.nodes.contains(&node)
+    }
+
     /// Waits until traffic to `node` is not blocked.
     pub(crate) async fn wait_until_sendable(&self, node: NodeId) {
         self.wait_for(|cut| cut.is_one_way || !cut.nodes.contains(&node)).await;

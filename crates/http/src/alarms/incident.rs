@@ -8,7 +8,7 @@ const DOWN: &str = "node_down";
 const SPLIT: &str = "network_split";
 const UNAVAILABLE: &str = "table_unavailable";
 /// The alarms that follow from a node that is down or cut off.
-const EFFECTS: [&str; 4] = [UNAVAILABLE, "cluster", "timeouts", "replication"];
+const EFFECTS: [&str; 5] = [UNAVAILABLE, "last_copy", "cluster", "timeouts", "replication"];
 
 pub(super) fn incident(alarms: &[Alarm]) -> Option<Incident> {
     let named = |name: &'static str| alarms.iter().filter(move |alarm| alarm.name == name);

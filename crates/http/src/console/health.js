@@ -28,13 +28,17 @@ export const isStarved = (signals) => (signals?.cpu_wait ?? 0) > STARVED_PERCENT
 export function findings({ statuses, groups }) {
   /** @type {Finding[]} */
   const found = [];
-  for (const { name: from, unreachable, heard, replication } of statuses) {
+  const statusOf = (/** @type {string} */ name) => statuses.find((status) => status.name === name);
+  /** Whether traffic is known to arrive in this direction. In a one-way cut of the lab, no connection can be completed. */
+  const arrives = (/** @type {string} */ from, /** @type {string} */ to) =>
+    statusOf(to)?.heard?.includes(from) === true || statusOf(from)?.cut_inbound?.includes(to) === true;
+  for (const { name: from, unreachable, replication } of statuses) {
     for (const to of unreachable ?? []) {
-      const other = statuses.find((status) => status.name === to);
+      const other = statusOf(to);
       // This direction works; the replies are lost, which the other node reports.
-      if (other?.heard?.includes(from) && !heard?.includes(to)) continue;
+      if (arrives(from, to) && !arrives(to, from)) continue;
       // Without a report from the other node, the opposite direction is unknown.
-      const isOneWay = other?.unreachable?.includes(from) === false || (heard?.includes(to) === true && other?.heard?.includes(from) === false);
+      const isOneWay = other?.unreachable?.includes(from) === false || (other !== undefined && arrives(to, from) && !arrives(from, to));
       found.push({ kind: "cut", from, to, isOneWay, label: "✕", text: `${from} cannot reach ${to}${isOneWay ? `, but ${to} reaches ${from}` : ""}` });
     }
     for (const { node: to, entries, ms } of replication?.lags ?? []) {

@@ -20,6 +20,7 @@
  * @property {number} uptime_ms
  * @property {?string[]} unreachable
  * @property {string[]} [heard]
+ * @property {string[]} [cut_inbound]
  * @property {?string} resp
  * @property {number} clients
  * @property {number} commands

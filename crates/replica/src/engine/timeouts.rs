@@ -58,10 +58,15 @@ impl Engine {
                 .to_owned();
         }
         let need = voters.len() / 2 + 1;
-        if silent.is_empty() {
-            return format!("timed out waiting for a quorum ({need} of {} voting nodes)", voters.len());
-        }
         let have = voters.len() - silent.len();
+        if have >= need {
+            let missing =
+                if silent.is_empty() { String::new() } else { format!("; missing: {}", silent.join(", ")) };
+            return format!(
+                "timed out waiting for a quorum ({need} of {} voting nodes){missing}",
+                voters.len()
+            );
+        }
         let silent = silent.join(", ");
         format!(
             "{need} of {} voting nodes are needed for a quorum, and this node can reach {have}; missing: \
