@@ -31,6 +31,7 @@ mod resp;
 mod scan;
 mod scratch;
 mod server;
+mod servers;
 mod statistics;
 
 use std::io::{self, Write};
@@ -59,6 +60,12 @@ struct Peers {
 fn main() -> ExitCode {
     mnemon_allocator::keep_freed_memory();
     let options = Options::parse();
+    if options.replica {
+        let report = |error: &_| drop(writeln!(io::stderr(), "mnemon-bench: {error}"));
+        return servers::replica::main()
+            .inspect_err(report)
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let format = if options.json { Format::Json } else { Format::Table };
     match measure(&options, Report::new(io::stdout().lock(), format)) {
         Ok(0) => ExitCode::SUCCESS,
@@ -184,6 +191,11 @@ fn measure_in_process(
         && let Err(error) = join::run(options, report, &peers.erlang)
     {
         report.failed("join", "all", &error)?;
+    }
+    if options.wants(Bench::Servers)
+        && let Err(error) = servers::run(options, report)
+    {
+        report.failed("servers", "all", &error)?;
     }
     if options.wants(Bench::Scan)
         && let Err(error) = scan::run(options, report)

@@ -35,6 +35,10 @@ pub(crate) struct Options {
     /// The mnemon binary [default: target/dist/mnemon or target/release/mnemon, built if missing]
     #[arg(long, value_name = "PATH")]
     pub(crate) server: Option<PathBuf>,
+
+    /// Run as one node of `servers`
+    #[arg(long, hide = true)]
+    pub(crate) replica: bool,
 }
 
 /// The available benchmarks.
@@ -88,6 +92,8 @@ pub(crate) enum Bench {
     Fetch,
     /// Joins of 100,000 with 10,000 records, compared with QLC over Mnesia
     Join,
+    /// Calls to durable servers on three nodes, compared with hand-written transactions
+    Servers,
     /// Worst-case latency on ten million rows, and write latency during a scan
     Scan,
 }

@@ -96,6 +96,12 @@ impl Cluster {
         &self.0.name
     }
 
+    /// Whether this node was started without a cluster address, so that no other node can join it.
+    #[must_use]
+    pub fn is_standalone(&self) -> bool {
+        self.0.network.is_none()
+    }
+
     /// The system in which this node's processes run.
     #[must_use]
     pub fn system(&self) -> &System {

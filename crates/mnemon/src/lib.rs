@@ -57,6 +57,7 @@
 //! | Store tables on disk | [`NodeBuilder::data`], [`TableBuilder::disc`] |
 //! | Replicate tables | [`NodeBuilder::cluster`], [`TableBuilder::copies`]; [`testing`] for tests |
 //! | Take a lock or elect a leader | [`Locks`] |
+//! | Run a durable process per key | The crate `mnemon-servers` |
 //! | Serve Redis clients | [`NodeBuilder::resp`] |
 //!
 //! In the repository, `docs/tutorials/embedding.md` is the tutorial, and `docs/how-to/deploying.md` describes a replicated service.
@@ -128,6 +129,13 @@ pub mod erlang {
     pub use mnemon_node::{Cookie, ErlangConfig, ErlangError, ErlangName, Functions};
 }
 
+/// Conversions between Rust values and their stored form. A field of type [`Term`] can hold any such value, which lets a
+/// table store values that its reader may be unable to decode.
+pub mod term {
+    #[doc(inline)]
+    pub use mnemon_term::{Error, from_record, from_term, to_record, to_term};
+}
+
 pub use filter::{Field, Filter, Operand};
 pub use find::{Cursor, Find, Page};
 pub use locks::{Lock, Locks};
@@ -156,6 +164,8 @@ pub use mnemon_node::{TlsSettings, UserSpec};
 pub use mnemon_otp as otp;
 #[doc(inline)]
 pub use mnemon_store::{Cause, Clock, Durability, ManualClock, OpError, SystemClock};
+#[doc(inline)]
+pub use mnemon_table::diagnostics::{Alarm, RaisedAlarm};
 #[doc(inline)]
 pub use mnemon_table::schema::{
     AccessMode, Attribute, AttributeType, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder,

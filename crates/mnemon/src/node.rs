@@ -1,5 +1,6 @@
 //! The public handle to a running node: typed tables, transactions and graceful shutdown.
 
+mod alarms;
 mod backup;
 mod builder;
 mod channels;
@@ -15,7 +16,7 @@ pub use builder::NodeBuilder;
 pub use lifecycle::NotReady;
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
@@ -130,6 +131,18 @@ impl Node {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.0.name
+    }
+
+    /// The node's time. It follows the [configured clock](NodeBuilder::clock), so tests can advance it.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.0.catalog.now_ms())
+    }
+
+    /// Whether the node has a [data directory](NodeBuilder::data), and can therefore store tables on disk.
+    #[must_use]
+    pub fn has_data_directory(&self) -> bool {
+        self.0.catalog.has_place_for(Storage::Disc)
     }
 
     #[cfg(any(feature = "resp", feature = "line", feature = "replication"))]

@@ -18,6 +18,7 @@ use crate::reason::ExitReason;
 use crate::slot::{Guard, ReplySender};
 
 pub(crate) use catch_panic::CatchPanic;
+pub use catch_panic::catch_panic;
 pub use server_ref::{CALL_LIMIT, ServerRef};
 pub use starting::Start;
 

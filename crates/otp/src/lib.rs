@@ -92,7 +92,9 @@ pub use error::{Error, Result};
 pub use event_manager::{
     EventHandler, EventManager, EventStream, Handled, HandlerGone, ManagerServer, Streamed,
 };
-pub use gen_server::{CALL_LIMIT, CallOutcome, GenServer, Info, Init, Next, ReplyTo, ServerRef, Start};
+pub use gen_server::{
+    CALL_LIMIT, CallOutcome, GenServer, Info, Init, Next, ReplyTo, ServerRef, Start, catch_panic,
+};
 pub use groups::Groups;
 pub use info::{MAX_TREE_DEPTH, ProcessInfo, ProcessTree};
 pub use kind::ProcessKind;

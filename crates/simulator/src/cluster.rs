@@ -24,6 +24,7 @@ use crate::node::{CLUSTER_DIRECTORY, Exit, Launch};
 use crate::scenario::Scenario;
 use crate::tables::Table;
 use crate::timeline::{self, note};
+use crate::workloads::Workload;
 
 /// How often the state of the nodes is polled.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
@@ -250,6 +251,7 @@ impl Cluster {
             expect,
             settings,
             create,
+            has_shop: self.scenario.workloads.contains(&Workload::Servers),
             level: self.installed_level.get(),
         });
     }

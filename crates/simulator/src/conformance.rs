@@ -44,6 +44,7 @@ impl Scenario {
             create_at_start: false,
             start_on_old_version: false,
             group_slots: None,
+            skips_deduplication: false,
             has_workers: false,
             think_ms: 1,
             burst_ms: 0,

@@ -20,6 +20,7 @@ mod queues;
 pub(crate) mod quorum_check;
 pub(crate) mod readiness;
 mod serializability;
+pub(crate) mod servers;
 pub(crate) mod settings;
 pub(crate) mod termination;
 pub(crate) mod uniqueness;
@@ -88,6 +89,8 @@ pub enum Invariant {
     Balances,
     /// No two rows have the same value in a unique index.
     Uniqueness,
+    /// Durable servers apply each call, message and timer once and in order, and perform each effect at least once.
+    Servers,
 }
 
 /// The result of a check, with the evidence of a violation.

@@ -24,6 +24,7 @@ pub mod scenario;
 mod schedule;
 mod scripts;
 mod search;
+mod shop;
 mod tables;
 mod timeline;
 mod workloads;

@@ -50,7 +50,7 @@ enum Command {
         /// Stops after this many seeds, even if time remains.
         #[arg(long)]
         seeds: Option<usize>,
-        /// Skips the seeds that have none of these workloads.
+        /// Skips the seeds that have none of these workloads. With `servers`, each seed selects another scenario.
         #[arg(long, value_enum)]
         workload: Vec<Workload>,
     },
@@ -136,7 +136,11 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
                 (from..=u64::MAX)
                     .take(seeds.unwrap_or(usize::MAX))
                     .take_while(|_| since_boot() < until)
-                    .map(Scenario::from_seed)
+                    .map(if workload.contains(&Workload::Servers) {
+                        Scenario::for_servers
+                    } else {
+                        Scenario::from_seed
+                    })
                     .filter(is_wanted),
                 finished,
             );

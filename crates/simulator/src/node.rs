@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::client::embedded::{Program, ProgramSlot};
 use crate::machine::clock::Clocks;
 use crate::scenario::{Settings, TableSpec};
+use crate::shop;
 use crate::workloads::ATTRIBUTES;
 
 pub(crate) const RESP_PORT: u16 = 7070;
@@ -32,6 +33,8 @@ pub(crate) struct Launch {
     pub(crate) level: FormatLevel,
     /// Tables on all nodes that the program creates as soon as its node has started.
     pub(crate) create: Vec<TableSpec>,
+    /// Whether the program runs durable servers.
+    pub(crate) has_shop: bool,
 }
 
 /// Why a node's process ended.
@@ -56,7 +59,7 @@ pub(crate) async fn main(
     slot: ProgramSlot,
     terminated: oneshot::Receiver<()>,
 ) -> Exit {
-    let create = launch.create.clone();
+    let (create, has_shop, settings) = (launch.create.clone(), launch.has_shop, launch.settings);
     let node = match start(launch, clocks).await {
         Ok(node) => node,
         Err(cause) => return Exit::NotStarted(cause.to_string()),
@@ -66,6 +69,13 @@ pub(crate) async fn main(
     }
     let program = Arc::new(Program::new(node.catalog().clone()));
     *slot.lock() = Arc::downgrade(&program);
+    if has_shop {
+        tokio::spawn(shop::program::start(
+            (&node).into(),
+            !settings.skips_deduplication,
+            Arc::downgrade(&program),
+        ));
+    }
     let exit = tokio::select! {
         Err(cause) = node.loaded() => Exit::Failed(cause.to_string()),
         cause = node.failed() => Exit::Failed(cause),

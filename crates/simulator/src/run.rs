@@ -15,7 +15,6 @@ use crate::invariants::{self, Invariant, alarms, convergence, durability, events
 use crate::machine::network::Network;
 use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
-use crate::schedule;
 use crate::scripts::{
     absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops, guarantees,
     large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
@@ -24,6 +23,7 @@ use crate::scripts::{
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
+use crate::{schedule, shop};
 
 /// How long the clients keep working after the last operation or fault.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -156,6 +156,9 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
     (0..cluster.nodes.len()).for_each(|node| drop(spawn_local(cluster.clone().monitor(node))));
     availability::check_ready(cluster, 2 * WITHIN_MS).await;
     match mode {
+        Mode::Workloads if cluster.scenario.workloads.contains(&Workload::Servers) => {
+            shop::run(cluster).await
+        }
         Mode::Workloads => run_workloads(cluster).await,
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,

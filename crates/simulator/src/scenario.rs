@@ -6,6 +6,7 @@
 mod file;
 mod generate;
 mod placement;
+mod shop;
 mod sweep;
 
 use std::fmt;
@@ -65,6 +66,9 @@ pub struct Settings {
     /// Whether each node has two I/O threads, and therefore workers with their own connections.
     #[serde(default)]
     pub has_workers: bool,
+    /// Whether durable servers keep no replies, which their checks must notice.
+    #[serde(default)]
+    pub skips_deduplication: bool,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
     /// How long the clients hardly pause after something has happened. Most races need a call in flight.

@@ -58,6 +58,8 @@ pub enum Workload {
     Bank,
     /// Gives the tables a unique index, and makes rows compete for a few of its values.
     Tickets,
+    /// Calls durable servers. It excludes all other workloads, and has its own [scenarios](crate::Scenario::for_servers).
+    Servers,
 }
 
 impl Workload {
@@ -71,7 +73,7 @@ impl Workload {
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
             Self::ClosureTransactions | Self::Tickets => table.database().is_none() && !table.is_eventual(),
             Self::SpreadLists | Self::Bank => !table.is_eventual(),
-            Self::Subscriptions => false,
+            Self::Subscriptions | Self::Servers => false,
         }
     }
 }
@@ -192,7 +194,7 @@ impl TableClient {
             Workload::HandleRegisters => self.access_register(number, is_write).await,
             Workload::Fetches if is_write => self.invalidate().await,
             Workload::Fetches => self.fetch().await,
-            Workload::Subscriptions => Ok(()),
+            Workload::Subscriptions | Workload::Servers => Ok(()),
         }
     }
 

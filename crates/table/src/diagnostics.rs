@@ -3,6 +3,7 @@
 //!
 //! Invariant: each has a fixed memory limit, whatever the clients send.
 
+mod alarms;
 mod audit;
 mod frequent;
 mod keys;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::query::Query;
 use crate::table_version::TableVersion;
+pub use alarms::{Alarm, Alarms, RaisedAlarm};
 pub use audit::{AuditQueue, AuditedChange, PendingAudit};
 use frequent::Frequent;
 pub use keys::{BigKeys, KeyReport, key_text};
@@ -50,6 +52,8 @@ impl Default for Limits {
 #[derive(Debug, Default)]
 pub struct Diagnostics {
     limits: Limits,
+    /// The alarms of the embedding program.
+    pub alarms: Alarms,
     /// The changes for the audit log.
     pub audit: AuditQueue,
     /// The slow operations and queries.

@@ -272,6 +272,7 @@ fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
         ("crates/cluster/src/health/readiness.rs", "name: \""),
         ("crates/cluster/src/health/stalls.rs", "name: \""),
         ("crates/node/src/node_monitor/application.rs", "name: \""),
+        ("crates/servers/src/tree.rs", "name: \""),
         ("crates/node/src/node_monitor/checks.rs", "check(\""),
     ] {
         let text = read(source);

@@ -77,6 +77,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("mnemon", &["backup", "channels", "derive", "distribution", "node", "otp", "table", "store", "term"]),
     ("http-cache", &["mnemon"]),
+    ("servers", &["mnemon"]),
     (
         "cli",
         &[
@@ -105,9 +106,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "control",
             "disc",
             "http",
+            "mnemon",
             "node",
             "platform",
             "resp",
+            "servers",
             "testkit",
             "store",
             "table",
@@ -116,7 +119,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("shared-build", &["cluster", "mnemon"]),
     ("fuzz", &["etf", "rdb", "resp", "script", "store", "table", "term"]),
-    ("bench", &["allocator", "http-cache", "mnemon", "node", "otp", "resp", "table", "store", "term"]),
+    (
+        "bench",
+        &["allocator", "http-cache", "mnemon", "node", "otp", "resp", "servers", "table", "store", "term"],
+    ),
 ];
 
 /// Crates that any tests may depend on, in addition to the layers below the crate under test.

@@ -5,6 +5,7 @@ const PAGES: &[(&str, &str)] = &[
     ("docs/tutorials/embedding.md", include_str!("../../../../docs/tutorials/embedding.md")),
     ("docs/how-to/deploying.md", include_str!("../../../../docs/how-to/deploying.md")),
     ("docs/tutorials/rust-cluster.md", include_str!("../../../../docs/tutorials/rust-cluster.md")),
+    ("docs/tutorials/servers.md", include_str!("../../../../docs/tutorials/servers.md")),
 ];
 
 const EXAMPLES: &[&str] = &[
@@ -17,6 +18,7 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/service/main.rs"),
     include_str!("../../examples/service/app.rs"),
     include_str!("../../examples/service/records.rs"),
+    include_str!("../../../servers/examples/carts.rs"),
 ];
 
 /// Marks lines of the example that a page omits.

@@ -21,5 +21,13 @@ pub(super) fn alarms(system: &System, catalog: &Catalog) -> impl Iterator<Item =
         cure: "Restart the program in a version that lists the table's latest migration.".to_owned(),
         ..Alarm::default()
     });
-    abandoned.chain(locked_out)
+    let raised = catalog.diagnostics.alarms.list().into_iter().map(|alarm| Alarm {
+        severity: if alarm.is_critical { Severity::Critical } else { Severity::Warning },
+        name: alarm.name,
+        subject: alarm.subject,
+        text: alarm.text,
+        cure: alarm.cure,
+        ..Alarm::default()
+    });
+    abandoned.chain(locked_out).chain(raised)
 }

@@ -17,6 +17,19 @@ pin_project! {
     }
 }
 
+/// Runs `work`, and returns a panic in it as [`ExitReason::Panic`], like Erlang's `catch`. A process can then clean up
+/// before it exits with that reason.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() {
+/// let reason = mnemon_otp::catch_panic(async { panic!("no stock") }).await.unwrap_err();
+/// assert!(reason.to_string().contains("no stock"));
+/// # }
+/// ```
+pub fn catch_panic<F: Future>(work: F) -> impl Future<Output = Result<F::Output, ExitReason>> {
+    CatchPanic::new(work)
+}
+
 impl<F> CatchPanic<F> {
     pub(crate) fn new(inner: F) -> Self {
         Self { inner }

@@ -1,7 +1,7 @@
 //! A client that is part of a node's process and uses table handles, as an embedding program does.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use mnemon_table::{Catalog, Table, TableError};
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::{Failure, NOT_CONNECTED};
 use crate::invariants::availability::check_routed;
 use crate::machine::Machine;
+use crate::shop::program::Shop;
 
 /// How long a call may run before it is cancelled.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -20,13 +21,15 @@ pub(crate) type ProgramSlot = Arc<Mutex<Weak<Program>>>;
 /// The state that an embedding program keeps between calls.
 pub(crate) struct Program {
     pub(crate) catalog: Arc<Catalog>,
+    /// Set once the durable servers have started.
+    pub(crate) shop: OnceLock<Shop>,
     /// A handle is kept until its table is dropped, so it has to follow moves and transformations.
     tables: Mutex<BTreeMap<String, Arc<Table>>>,
 }
 
 impl Program {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
-        Self { catalog, tables: Mutex::default() }
+        Self { catalog, shop: OnceLock::new(), tables: Mutex::default() }
     }
 
     pub(crate) fn has_fenced_table(&self) -> bool {

@@ -112,7 +112,7 @@ impl Scenario {
     }
 
     /// Draws the start and the victims of another fault.
-    fn aim(&self, span_ms: u64, random: &mut Random) -> (Trigger, Target) {
+    pub(super) fn aim(&self, span_ms: u64, random: &mut Random) -> (Trigger, Target) {
         let operation = (!self.operations.is_empty()).then(|| random.index(self.operations.len()));
         let trigger = match (random.below(100), operation, self.faults.last()) {
             // Shortly after the previous fault, and often on the same nodes.
@@ -185,7 +185,8 @@ impl Scenario {
             tables.push(table);
             tables.extend(random.chance(30).then_some(twin));
         }
-        let mut workloads = some_of(Workload::value_variants(), 6, random);
+        let on_tables = Workload::value_variants().iter().filter(|one| **one != Workload::Servers);
+        let mut workloads = some_of(&Vec::from_iter(on_tables.copied()), 6, random);
         if !workloads.contains(&Workload::Rows) {
             workloads.push(Workload::Rows);
         }
@@ -214,6 +215,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         start_on_old_version: false,
         group_slots: random.pick(&[None, Some(1), Some(1)]),
         has_workers: false,
+        skips_deduplication: false,
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,

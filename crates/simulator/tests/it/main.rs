@@ -11,6 +11,7 @@ mod outdated_survivor;
 mod replica_storage;
 mod scripts;
 mod seeds;
+mod servers;
 mod settings;
 mod silent_coordinator;
 mod slow_links;

@@ -1,0 +1,129 @@
+//! Sends a call to its key's owner, and retries it on other nodes until its deadline.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mnemon::Term;
+use mnemon::cluster::{self, RemoteServer};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::host::{Call, Responder};
+use crate::service::Service;
+use crate::tree::Dispatcher;
+use crate::wire::{Origin, Request, Response};
+use crate::{Error, routing};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+/// The key hash and number of each unfinished call of a session.
+#[derive(Default)]
+pub(crate) struct InFlight(Mutex<BTreeSet<(u64, u64)>>);
+
+/// An entry of [`InFlight`], which is removed on drop.
+struct Ticket<'a> {
+    service: &'a Service,
+    hash: u64,
+    number: u64,
+}
+
+impl<'a> Ticket<'a> {
+    fn new(service: &'a Service, hash: u64) -> Self {
+        // The number is drawn under the lock, so that no later call can miss this one.
+        let mut calls = service.in_flight.0.lock();
+        let number = service.next_number(0);
+        calls.insert((hash, number));
+        Self { service, hash, number }
+    }
+
+    fn origin(&self) -> Origin {
+        let Self { service, hash, number } = *self;
+        let oldest =
+            service.in_flight.0.lock().range((hash, 0)..).next().map_or(number, |(_, oldest)| *oldest);
+        Origin::Session { name: service.session.clone(), number, oldest }
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.service.in_flight.0.lock().remove(&(self.hash, self.number));
+    }
+}
+
+pub(crate) async fn call(
+    service: &Service,
+    key: Term,
+    message: Term,
+    id: Option<&str>,
+) -> Result<Term, Error> {
+    let (hash, deadline) = (routing::hash(&key), Instant::now() + service.settings.call_timeout);
+    let ticket = Ticket::new(service, hash);
+    let origin = id.map_or_else(|| ticket.origin(), |id| Origin::Keyed(id.to_owned()));
+    let mut request = Request { key, message, origin, sent_ms: 0 };
+    let servers = || service.name.clone();
+    let (mut tried, mut pause, mut may_have_effect) = (Vec::<String>::new(), FIRST_PAUSE, false);
+    let mut cause = "no reachable node runs them".to_owned();
+    let error = loop {
+        let untried =
+            routing::members(service).into_iter().filter(|of| tried.iter().all(|node| node != of.node()));
+        if let Some(member) = untried.max_by_key(|member| routing::rank(member.node(), hash)) {
+            if !may_have_effect {
+                request.sent_ms = service.now_ms();
+            }
+            let response = ask(service, &member, &request, deadline).await;
+            may_have_effect |= matches!(response, Response::Unknown(_));
+            match response {
+                Response::Reply(reply) => return Ok(reply),
+                Response::Failed(cause) => break Error::Failed { servers: servers(), cause },
+                Response::Panicked(cause) => break Error::Panicked { servers: servers(), cause },
+                Response::MailboxFull => break Error::MailboxFull { servers: servers() },
+                Response::Blocked(obstacle) => cause = obstacle,
+                Response::Refused(obstacle) | Response::Unknown(obstacle) => {
+                    cause = format!("{obstacle} (node {})", member.node());
+                    tried.push(member.node().to_owned());
+                    if Instant::now() < deadline {
+                        continue;
+                    }
+                }
+            }
+        }
+        // A try just before the deadline could only make the outcome unknown.
+        if Instant::now() + 2 * pause >= deadline {
+            break Error::Unavailable { servers: servers(), cause };
+        }
+        sleep(pause).await;
+        tried.clear();
+        pause = LONGEST_PAUSE.min(2 * pause);
+    };
+    Err(match error {
+        // An earlier try may still commit, whatever the last one has reported.
+        Error::Unavailable { servers, cause } if may_have_effect => Error::OutcomeUnknown { servers, cause },
+        other if may_have_effect => Error::OutcomeUnknown { servers: servers(), cause: other.to_string() },
+        other => other,
+    })
+}
+
+async fn ask(
+    service: &Service,
+    member: &RemoteServer<Dispatcher>,
+    request: &Request,
+    deadline: Instant,
+) -> Response {
+    let host = service.host.lock().upgrade().filter(|_| member.node() == service.node.name());
+    if let Some(host) = host {
+        let (respond, response) = oneshot::channel();
+        host.enqueue_call(Call { request: request.clone(), responder: Responder::Local(respond).into() });
+        let response = timeout_at(deadline, response).await.ok().and_then(Result::ok);
+        return response.unwrap_or_else(|| Response::Unknown("the server has not replied".to_owned()));
+    }
+    match member.call_within(request, deadline.saturating_duration_since(Instant::now())).await {
+        Ok(response) => response,
+        Err(error @ (cluster::Error::TooLarge { .. } | cluster::Error::Unserializable(_))) => {
+            Response::Failed(error.to_string())
+        }
+        Err(error) if error.is_retryable() => Response::Refused(error.to_string()),
+        Err(error) => Response::Unknown(error.to_string()),
+    }
+}

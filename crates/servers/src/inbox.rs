@@ -1,0 +1,139 @@
+//! The rows of sent messages, timers and effects.
+//!
+//! A key's mailbox is a range of the inbox. Senders and the receiver read it outside their transactions, and use only
+//! single rows inside them, so many senders to one key never conflict.
+//!
+//! Invariant: a message's position is above that of every message that was in the mailbox when its transaction read the
+//! range. A message therefore follows all that were committed before it was sent.
+
+use std::collections::HashMap;
+
+use mnemon::term::{from_term, to_term};
+use mnemon::{KeyRange, Record, Term, Transaction};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+use crate::service::Service;
+
+const EFFECT: &str = "effect";
+const MESSAGE: &str = "message";
+/// Sorts after [`MESSAGE`].
+const TIMER: &str = "timer";
+
+/// A server's key, the kind of entry, a message's position, and a name that is unique among these.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct EntryId(Term, String, u64, String);
+
+impl EntryId {
+    pub(crate) fn timer(key: Term, name: &str) -> Self {
+        Self(key, TIMER.to_owned(), 0, name.to_owned())
+    }
+
+    pub(crate) fn effect(key: Term, id: String) -> Self {
+        Self(key, EFFECT.to_owned(), 0, id)
+    }
+
+    pub(crate) fn key(&self) -> &Term {
+        &self.0
+    }
+
+    pub(crate) fn is_timer(&self) -> bool {
+        self.1 == TIMER
+    }
+
+    pub(crate) fn is_effect(&self) -> bool {
+        self.1 == EFFECT
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.3
+    }
+}
+
+/// A row of the inbox or the outbox.
+#[derive(Clone, Debug, Record, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) id: EntryId,
+    /// When it may next be tried. It is 0 for a new message or effect, which must not depend on the sender's clock.
+    #[index]
+    pub(crate) due_ms: u64,
+    pub(crate) payload: Term,
+    pub(crate) failures: u32,
+    /// The cause of the last failure.
+    pub(crate) error: Option<String>,
+}
+
+impl Entry {
+    pub(crate) fn new(id: EntryId, payload: Term) -> Self {
+        Self { id, due_ms: 0, payload, failures: 0, error: None }
+    }
+}
+
+/// Encodes a value for an entry. A value that its own program cannot decode is refused, because it would wait forever.
+pub(crate) fn payload<T: Serialize + DeserializeOwned>(value: &T) -> Result<Term, Error> {
+    let term = to_term(value)?;
+    from_term::<T>(&term)?;
+    Ok(term)
+}
+
+/// Returns the committed messages of a key, oldest first.
+pub(crate) async fn mailbox(service: &Service, key: &Term) -> Result<Vec<EntryId>, mnemon::Error> {
+    let start = EntryId(key.clone(), MESSAGE.to_owned(), 0, String::new());
+    let entries = service.tables.inbox.range(KeyRange::of(start..EntryId::timer(key.clone(), ""))).await?;
+    Ok(entries.into_iter().map(|entry| entry.id).collect())
+}
+
+/// Sends a message in a transaction of its own.
+pub(crate) async fn send(service: &Service, key: &Term, payload: &Term) -> Result<(), Error> {
+    let send = |transaction| async move {
+        Sender::new(transaction).send(service, key.clone(), payload.clone()).await
+    };
+    service.node.transaction(send).await
+}
+
+/// A handle's session and a key.
+type MailboxName = (String, Term);
+
+/// The number of messages that an attempt has added to each mailbox, less those that it has consumed.
+type Growth = HashMap<MailboxName, isize>;
+
+/// Sends messages in one attempt of a transaction.
+pub(crate) struct Sender {
+    pub(crate) transaction: Transaction,
+    /// The committed length of each mailbox that the attempt has sent to.
+    lengths: Mutex<HashMap<MailboxName, usize>>,
+    /// It must be restored when a savepoint is rolled back.
+    pub(crate) growth: Mutex<Growth>,
+}
+
+impl Sender {
+    pub(crate) fn new(transaction: Transaction) -> Self {
+        Self { transaction, lengths: Mutex::default(), growth: Mutex::default() }
+    }
+
+    pub(crate) async fn send(&self, to: &Service, key: Term, payload: Term) -> Result<(), Error> {
+        let name = (to.session.clone(), key.clone());
+        let is_known = self.lengths.lock().contains_key(&name);
+        // After the first message, the service's own numbers are high enough.
+        let waiting = if is_known { Vec::new() } else { mailbox(to, &key).await? };
+        let position = to.next_number(waiting.last().map_or(0, |last| last.2));
+        let committed = *self.lengths.lock().entry(name.clone()).or_insert(waiting.len());
+        let growth = self.growth.lock().get(&name).copied().unwrap_or(0);
+        if committed.saturating_add_signed(growth) >= to.settings.mailbox_limit {
+            return Err(Error::MailboxFull { servers: to.name.clone() });
+        }
+        *self.growth.lock().entry(name).or_default() += 1;
+        let id = EntryId(key, MESSAGE.to_owned(), position, to.session.clone());
+        Ok(self.transaction.write(&to.tables.inbox, &Entry::new(id, payload)).await?)
+    }
+
+    /// Deletes a message or a timer that is being handled.
+    pub(crate) async fn consume(&self, of: &Service, id: &EntryId) -> Result<(), mnemon::Error> {
+        if !id.is_timer() {
+            *self.growth.lock().entry((of.session.clone(), id.key().clone())).or_default() -= 1;
+        }
+        self.transaction.remove(&of.tables.inbox, id).await
+    }
+}

@@ -1,0 +1,105 @@
+//! Recorded replies, which deduplicate calls.
+//!
+//! Calls with an idempotency key have one row each. Other calls share one row per key and calling session. Each of these
+//! names the oldest call to its key that the session still waits for, so the row holds only the replies in flight.
+
+use std::collections::hash_map::{Entry, HashMap};
+use std::time::Duration;
+
+use mnemon::{Record, Term, Transaction};
+use serde::{Deserialize, Serialize};
+
+use crate::service::Service;
+use crate::wire::{Origin, Request};
+
+/// How long a session's replies are kept.
+pub(crate) const CALL_LIFETIME: Duration = Duration::from_mins(10);
+
+/// A server's key, whether the name is an idempotency key rather than a session, and that name.
+type RepliesId = (Term, bool, String);
+
+#[derive(Record, Serialize, Deserialize)]
+pub(crate) struct Replies {
+    id: RepliesId,
+    /// The session no longer waits for calls with lower numbers.
+    oldest: u64,
+    replies: Vec<(u64, Term)>,
+}
+
+/// The state of a call.
+pub(crate) enum Seen {
+    New,
+    Replied(Term),
+    /// Its reply may have been discarded.
+    Abandoned,
+}
+
+/// The rows that one attempt of a transaction has read, and whether it has changed each.
+pub(crate) struct Ledger<'a> {
+    service: &'a Service,
+    transaction: &'a Transaction,
+    rows: HashMap<RepliesId, (Replies, bool)>,
+}
+
+/// The row of a call, its number there, and the lowest number that must be kept.
+fn place(request: &Request) -> (RepliesId, u64, u64) {
+    match &request.origin {
+        Origin::Keyed(name) => ((request.key.clone(), true, name.clone()), 0, 0),
+        Origin::Session { name, number, oldest } => {
+            ((request.key.clone(), false, name.clone()), *number, *oldest)
+        }
+    }
+}
+
+impl<'a> Ledger<'a> {
+    pub(crate) fn new(service: &'a Service, transaction: &'a Transaction) -> Self {
+        Self { service, transaction, rows: HashMap::new() }
+    }
+
+    pub(crate) async fn look_up(&mut self, request: &Request) -> Result<Seen, mnemon::Error> {
+        let ((id, number, _), retention) = (place(request), self.service.settings.retention);
+        let (row, _) = match self.rows.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let stored = self.transaction.get(&self.service.tables.replies, unknown.key()).await?;
+                let row = stored.unwrap_or_else(|| Replies {
+                    id: unknown.key().clone(),
+                    oldest: 0,
+                    replies: Vec::new(),
+                });
+                unknown.insert((row, false))
+            }
+        };
+        let age = Duration::from_millis(self.service.now_ms().saturating_sub(request.sent_ms));
+        // It could be a duplicate from a paused node, whose reply has expired. The other half allows for clock skew.
+        let is_too_old = !retention.is_zero() && age > retention.min(CALL_LIFETIME) / 2;
+        Ok(match row.replies.iter().find(|(known, _)| *known == number) {
+            Some((_, reply)) => Seen::Replied(reply.clone()),
+            None if number < row.oldest || is_too_old => Seen::Abandoned,
+            None => Seen::New,
+        })
+    }
+
+    /// Records the reply to a call that [`look_up`](Self::look_up) has found to be new.
+    pub(crate) fn record(&mut self, request: &Request, reply: Term) {
+        let (id, number, oldest) = place(request);
+        if let Some((row, is_changed)) =
+            self.rows.get_mut(&id).filter(|_| !self.service.settings.retention.is_zero())
+        {
+            row.oldest = row.oldest.max(oldest);
+            row.replies.retain(|(number, _)| *number >= row.oldest);
+            row.replies.push((number, reply));
+            *is_changed = true;
+        }
+    }
+
+    pub(crate) async fn write(self) -> Result<(), mnemon::Error> {
+        let retention = self.service.settings.retention;
+        for (row, _) in self.rows.values().filter(|(_, is_changed)| *is_changed) {
+            let (_, is_keyed, _) = row.id;
+            let ttl = if is_keyed { retention } else { CALL_LIFETIME };
+            self.transaction.write_with_ttl(&self.service.tables.replies, row, ttl).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! A server that does what its messages say, and records their numbers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use mnemon::{ManualClock, Node, Record, Table};
+use mnemon_servers::{BoxError, Builder, Context, Error, Server, Servers};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+#[derive(Debug, Record, Serialize, Deserialize)]
+pub(crate) struct Journal {
+    pub(crate) name: String,
+    pub(crate) numbers: Vec<u32>,
+}
+
+#[derive(Debug, Record, Serialize, Deserialize)]
+pub(crate) struct Seat {
+    pub(crate) holder: u32,
+    #[unique]
+    pub(crate) seat: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Step {
+    Append(u32),
+    Book {
+        holder: u32,
+        seat: u32,
+    },
+    Send(String, Vec<Step>),
+    Call(String),
+    Timer(String, Duration, Vec<Step>),
+    Cancel(String),
+    Emit(u32),
+    Delete,
+    Rename(String),
+    /// Fails until the world is repaired.
+    Fail,
+    Panic,
+    /// Waits until the world's gate is open.
+    Wait,
+}
+
+pub(crate) struct World {
+    pub(crate) is_repaired: AtomicBool,
+    pub(crate) gate: Semaphore,
+    pub(crate) waiting: AtomicUsize,
+    /// Each run of an effect, with its ID.
+    pub(crate) effects: Mutex<Vec<(u32, String)>>,
+    /// The node and key of each run of a handler.
+    pub(crate) places: Mutex<BTreeSet<(String, String)>>,
+}
+
+impl World {
+    pub(crate) fn new() -> Arc<Self> {
+        let (is_repaired, waiting, effects, places) = Default::default();
+        Arc::new(Self { is_repaired, gate: Semaphore::new(0), waiting, effects, places })
+    }
+
+    fn check(&self) -> Result<(), BoxError> {
+        if self.is_repaired.load(SeqCst) { Ok(()) } else { Err("it is broken".into()) }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Program {
+    pub(crate) node: Node,
+    pub(crate) journals: Servers<Journal>,
+    pub(crate) seats: Table<Seat>,
+    pub(crate) world: Arc<World>,
+}
+
+impl Server for Journal {
+    type Message = Vec<Step>;
+    type Reply = Vec<u32>;
+    type Effect = u32;
+    type Shared = Program;
+
+    fn new(name: String) -> Self {
+        Self { name, numbers: Vec::new() }
+    }
+
+    async fn handle(&mut self, steps: Vec<Step>, context: &Context<Self>) -> Result<Vec<u32>, BoxError> {
+        let Program { node, journals, seats, world } = context.shared();
+        world.places.lock().insert((node.name().to_owned(), self.name.clone()));
+        for step in steps {
+            match step {
+                Step::Append(number) => self.numbers.push(number),
+                Step::Book { holder, seat } => {
+                    context.transaction().write(seats, &Seat { holder, seat }).await?
+                }
+                Step::Send(to, steps) => context.send(journals, &to, steps).await?,
+                Step::Call(to) => drop(journals.call(&to, Vec::new()).await?),
+                Step::Timer(name, delay, steps) => context.set_timer(&name, delay, steps).await?,
+                Step::Cancel(name) => context.cancel_timer(&name).await?,
+                Step::Emit(number) => context.emit(number).await?,
+                Step::Delete => context.delete_state(),
+                Step::Rename(name) => self.name = name,
+                Step::Fail => world.check()?,
+                Step::Panic => panic!("as requested"),
+                Step::Wait => {
+                    world.waiting.fetch_add(1, SeqCst);
+                    drop(world.gate.acquire().await);
+                }
+            }
+        }
+        Ok(self.numbers.clone())
+    }
+
+    async fn perform(number: u32, id: &str, program: &Program) -> Result<(), BoxError> {
+        program.world.effects.lock().push((number, id.to_owned()));
+        program.world.check()
+    }
+}
+
+impl Program {
+    /// Starts a node of its own, whose clock moves only when the test says so.
+    pub(crate) async fn alone(
+        configure: impl FnOnce(Builder<Journal>) -> Builder<Journal>,
+    ) -> (Self, Arc<ManualClock>) {
+        let clock = Arc::new(ManualClock::at(1_000_000));
+        let node = Node::builder().clock(clock.clone()).start().await.expect("the node starts");
+        (Self::start(&node, &World::new(), configure).await, clock)
+    }
+
+    pub(crate) async fn start(
+        node: &Node,
+        world: &Arc<World>,
+        configure: impl FnOnce(Builder<Journal>) -> Builder<Journal>,
+    ) -> Self {
+        let journals = configure(Servers::builder(node, "journals")).open().await.expect("the tables open");
+        let placement =
+            if node.cluster().is_standalone() { mnemon::Placement::Local } else { mnemon::Placement::All };
+        let seats = node.define("seats").copies(placement).await.expect("the table opens");
+        let program = Self { node: node.clone(), journals, seats, world: world.clone() };
+        program.journals.serve(program.clone()).await.expect("the servers start");
+        program
+    }
+
+    pub(crate) async fn call(&self, key: &str, steps: impl Into<Vec<Step>>) -> Result<Vec<u32>, Error> {
+        self.journals.call(key, steps.into()).await
+    }
+
+    pub(crate) async fn send(&self, key: &str, steps: impl Into<Vec<Step>>) {
+        self.journals.send(key, steps.into()).await.expect("the message is stored");
+    }
+
+    /// Waits until the stored journal has these numbers.
+    pub(crate) async fn until_stored(&self, key: &str, numbers: &[u32]) {
+        let is_stored =
+            async || matches!(self.journals.table().get(key).await, Ok(Some(of)) if of.numbers == numbers);
+        crate::until(&format!("{key} has {numbers:?}"), is_stored).await;
+    }
+
+    pub(crate) async fn rows(&self, table: &str) -> u64 {
+        self.node.table::<Vec<mnemon::Term>>(table).expect("it exists").count().await.expect("it can be read")
+    }
+
+    pub(crate) fn running_servers(&self) -> usize {
+        let system = self.node.system();
+        let is_server = |pid: &_| system.info(*pid).is_some_and(|info| info.module == "servers::Server");
+        system.processes().into_iter().filter(is_server).count()
+    }
+
+    pub(crate) fn has_alarm(&self, name: &str) -> bool {
+        self.node.raised_alarms().iter().any(|alarm| alarm.name == name && alarm.subject == "journals")
+    }
+}
+
+pub(crate) fn name(text: &str) -> String {
+    text.to_owned()
+}
