@@ -18,6 +18,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The body of a request.
+#[derive(serde::Serialize)]
+struct Notice<'a> {
+    #[serde(flatten)]
+    alarm: &'a AlarmRecord,
+    incident: Option<&'static str>,
+}
+
 /// Validates a webhook URL.
 ///
 /// # Errors
@@ -59,8 +67,10 @@ fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
     let mut pause = POLL_INTERVAL;
     while let Some(log) = log.upgrade() {
         let (last, records) = log.changes(Some(last_delivered));
+        let notices =
+            Vec::from_iter(records.iter().map(|alarm| Notice { alarm, incident: log.incident_of(alarm) }));
         drop(log);
-        match records.iter().try_for_each(|record| post(agent, url, record)) {
+        match notices.iter().try_for_each(|notice| post(agent, url, notice)) {
             Ok(()) => (last_delivered, pause) = (last, POLL_INTERVAL),
             Err(cause) => {
                 // Do not log the URL, whose path may contain a secret.
@@ -73,9 +83,9 @@ fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
 }
 
 /// Posts a record. A rejected record is not retried, so that it does not block later ones.
-fn post(agent: &Agent, url: &str, record: &AlarmRecord) -> Result<(), ureq::Error> {
+fn post(agent: &Agent, url: &str, notice: &Notice<'_>) -> Result<(), ureq::Error> {
     // Serializing strings and numbers cannot fail.
-    let body = serde_json::to_vec(record).unwrap_or_default();
+    let body = serde_json::to_vec(notice).unwrap_or_default();
     let status =
         agent.post(url).header("content-type", "application/json").send(&body[..])?.status().as_u16();
     match classify_status(status) {

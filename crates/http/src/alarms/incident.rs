@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::{AlarmLog, AlarmRecord};
 use crate::api::{Alarm, Incident};
 
 const DOWN: &str = "node_down";
@@ -9,6 +10,22 @@ const SPLIT: &str = "network_split";
 const UNAVAILABLE: &str = "table_unavailable";
 /// The alarms that follow from a node that is down or cut off.
 const EFFECTS: [&str; 5] = [UNAVAILABLE, "last_copy", "cluster", "timeouts", "replication"];
+
+impl AlarmLog {
+    /// The name of the incident that an alarm is part of: it is about an unreachable node, or is an effect that overlaps
+    /// with such an alarm. The name is the same on all nodes.
+    #[must_use]
+    pub fn incident_of(&self, alarm: &AlarmRecord) -> Option<&'static str> {
+        let is_cause = |record: &AlarmRecord| [DOWN, SPLIT].contains(&record.name.as_str());
+        let end = |record: &AlarmRecord| record.cleared_ms.unwrap_or(u64::MAX);
+        let explains = |cause: &AlarmRecord| {
+            is_cause(cause) && cause.raised_ms <= end(alarm) && alarm.raised_ms <= end(cause)
+        };
+        let is_effect = EFFECTS.contains(&alarm.name.as_str())
+            && self.state.lock().records.iter().any(|of| explains(&of.record));
+        (is_cause(alarm) || is_effect).then_some("unreachable_nodes")
+    }
+}
 
 pub(super) fn incident(alarms: &[Alarm]) -> Option<Incident> {
     let named = |name: &'static str| alarms.iter().filter(move |alarm| alarm.name == name);
@@ -62,6 +79,20 @@ mod tests {
 
     fn alarm(name: &str, subject: &str) -> Alarm {
         Alarm { name: name.to_owned(), subject: subject.to_owned(), ..Alarm::default() }
+    }
+
+    #[test]
+    fn an_effect_is_part_of_the_incident_only_while_a_node_is_unreachable() {
+        let log = AlarmLog::default();
+        let down = AlarmRecord { cleared_ms: Some(20), ..AlarmRecord::new("n1", &alarm(DOWN, "n2"), 10) };
+        log.merge(vec![down.clone()]);
+        let is_part =
+            |name, at_ms| log.incident_of(&AlarmRecord::new("n3", &alarm(name, ""), at_ms)).is_some();
+        assert_eq!(log.incident_of(&down), Some("unreachable_nodes"));
+        assert_eq!(
+            [is_part(UNAVAILABLE, 15), is_part(UNAVAILABLE, 25), is_part("cpu", 15)],
+            [true, false, false]
+        );
     }
 
     #[test]
