@@ -18,7 +18,7 @@ use crate::behaviour::{Fault, guarded};
 use crate::context::Turn;
 use crate::dead_letters::record_failure;
 use crate::host::{Call, Host};
-use crate::inbox::{Entry, EntryId, Sender};
+use crate::inbox::{self, Entry, EntryId, Sender};
 use crate::replies::{Ledger, Seen};
 use crate::wire::Response;
 
@@ -42,12 +42,16 @@ pub(crate) struct Batch<'a> {
     pub(crate) host: &'a Arc<Host>,
     pub(crate) key: &'a Term,
     pub(crate) jobs: &'a [Job],
+    /// Whether to read the mailbox first, because its messages must precede the jobs.
+    pub(crate) reads_mailbox: bool,
     /// The jobs that fail without running, by position: their commit was refused, or they ran for too long.
     pub(crate) rejections: Mutex<BTreeMap<usize, String>>,
 }
 
 #[derive(Default)]
 pub(crate) struct Outcome {
+    /// The messages that were found in the mailbox. If there are any, no job was processed.
+    pub(crate) mailbox: Vec<EntryId>,
     /// One element for each job that was processed.
     pub(crate) responses: Vec<Option<Response>>,
     /// The response to all later calls, if a stored message has to wait.
@@ -62,6 +66,18 @@ impl Batch<'_> {
 
     async fn attempt(&self, transaction: Transaction) -> Result<Outcome, mnemon::Error> {
         let mut ledger = Ledger::new(&self.host.service, &transaction);
+        if self.reads_mailbox {
+            // Concurrent reads share one round trip to the leader.
+            let look_up = async {
+                let Some(Job::Call(first)) = self.jobs.first() else { return Ok(()) };
+                ledger.look_up(&first.request).await.map(drop)
+            };
+            let (mailbox, looked_up) = tokio::join!(inbox::mailbox(&self.host.service, self.key), look_up);
+            let mailbox = looked_up.and(mailbox)?;
+            if !mailbox.is_empty() {
+                return Ok(Outcome { mailbox, ..Outcome::default() });
+            }
+        }
         let mut attempt = Attempt {
             batch: self,
             sender: Arc::new(Sender::new(transaction.clone())),

@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use crate::batch::{Batch, Job, Outcome};
 use crate::behaviour::Fault;
 use crate::host::{Activation, Host, Work};
-use crate::inbox;
 use crate::wire::Response;
 
 /// The number of messages in one transaction. More would lock whole tables after repeated conflicts.
@@ -33,20 +32,23 @@ pub(crate) async fn run(mut activation: Activation) -> ExitReason {
 /// Returns the reason if a handler has panicked.
 async fn round(host: &Arc<Host>, key: &Term, work: Work) -> Option<ExitReason> {
     let Work { calls, timers, permit: _permit } = work;
-    let (stored, mut stop) = match inbox::mailbox(&host.service, key).await {
-        Ok(stored) => (stored, None),
-        Err(error) => (Vec::new(), Some(Response::Refused(error.to_string()))),
-    };
-    let stored = stored.into_iter().chain(timers).map(Job::Stored);
-    let mut jobs = VecDeque::from_iter(stored.chain(calls.into_iter().map(Job::Call)));
-    let (mut size, mut rejection, mut panic) = (MAX_BATCH, None, None);
-    while stop.is_none() && !jobs.is_empty() {
+    let mut jobs =
+        VecDeque::from_iter(timers.into_iter().map(Job::Stored).chain(calls.into_iter().map(Job::Call)));
+    let (mut size, mut reads_mailbox) = (MAX_BATCH, true);
+    let (mut stop, mut rejection, mut panic) = (None, None, None);
+    while stop.is_none() && (reads_mailbox || !jobs.is_empty()) {
         size = size.min(jobs.len());
         let was_rejected = rejection.is_some();
         let rejections = Mutex::new(rejection.take().into_iter().map(|cause| (0, cause)).collect());
-        let batch = Batch { host, key, jobs: &jobs.make_contiguous()[..size], rejections };
+        let batch = Batch { host, key, jobs: &jobs.make_contiguous()[..size], reads_mailbox, rejections };
         let error = match batch.commit().await {
-            Ok(Outcome { responses, stop: obstacle, panic: reason }) => {
+            Ok(Outcome { mailbox, .. }) if !mailbox.is_empty() => {
+                mailbox.into_iter().rev().for_each(|id| jobs.push_front(Job::Stored(id)));
+                (size, reads_mailbox) = (MAX_BATCH, false);
+                continue;
+            }
+            Ok(Outcome { responses, stop: obstacle, panic: reason, .. }) => {
+                reads_mailbox = false;
                 jobs.drain(..responses.len())
                     .zip(responses)
                     .for_each(|(job, response)| job.respond(response));
