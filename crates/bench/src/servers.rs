@@ -104,10 +104,11 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
     for (name, is_graceful) in
         [("longest call during kill -9, s", false), ("longest call during a graceful stop, s", true)]
     {
-        // One of the nodes is the leader.
-        let calls =
-            (0..NODES).map(|victim| longest_call(victim, is_graceful)).collect::<Result<Vec<_>, _>>()?;
-        report.add(figure(name, calls.iter().copied().fold(0.0, f64::max)).figures("by_node", &calls))?;
+        // Each round has a new cluster, so about a third of the victims are leaders.
+        let calls = (0..2 * NODES)
+            .map(|round| longest_call(round % NODES, is_graceful))
+            .collect::<Result<Vec<_>, _>>()?;
+        report.add(figure(name, calls.iter().copied().fold(0.0, f64::max)).figures("rounds", &calls))?;
     }
     Ok(())
 }
