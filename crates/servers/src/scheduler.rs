@@ -48,7 +48,10 @@ struct Scheduler {
 pub(crate) async fn run(host: Arc<Host>, table: Table<Entry>, due_ms: RangeInclusive<u64>) -> ExitReason {
     let mut events = match table.subscribe() {
         Ok(events) => events,
-        Err(error) => return ExitReason::error(error.to_string()),
+        Err(error) => {
+            host.report_stuck(&error.to_string());
+            return ExitReason::error(error.to_string());
+        }
     };
     let permits = Arc::new(Semaphore::new(MAX_RUNNING));
     let (nodes, watched, recheck_at) = (Vec::new(), HashMap::new(), Some(Instant::now()));

@@ -30,7 +30,7 @@ use crate::wire::{Request, Response};
 use crate::{Error, effects, process, scheduler};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the alarm for a stuck message lasts. While the message waits, it is tried more often than that.
 const STUCK_ALARM_TIME: Duration = Duration::from_secs(10);

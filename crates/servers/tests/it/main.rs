@@ -4,6 +4,7 @@ mod calls;
 mod clusters;
 mod failures;
 mod journal;
+mod operations;
 mod rollouts;
 mod timers;
 
