@@ -8,6 +8,9 @@
 -export([may_succeed_elsewhere/1, has_majority/1, is_usable/1, check/1, fail/2]).
 -export_type([reply/0]).
 
+%% OTP's call protocol marks an alias with the improper list `[alias | Ref]'.
+-dialyzer({no_improper_lists, call_node/4}).
+
 %% A read is safe to repeat. A commit is a write whose outcome other nodes can report.
 -type kind() :: read | write | commit | schema.
 -type reply() :: ok | {ok, term()} | {ok, term(), binary()} | {error, {atom(), term()}}.

@@ -288,7 +288,7 @@ impl Catalog {
     }
 
     /// The node's time in milliseconds since the epoch, for timestamps. Records expire by their table's time:
-    /// [`TableVersion::now_ms`].
+    /// `TableVersion::now_ms`.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.store().now_ms()

@@ -37,7 +37,7 @@ impl TableVersion {
         Ok(rows.size() as u64)
     }
 
-    /// Like [`LocalTable::info`], for the whole table on whichever nodes store it. Sends one request per
+    /// Like `LocalTable::info`, for the whole table on whichever nodes store it. Sends one request per
     /// partition.
     ///
     /// # Errors

@@ -274,7 +274,7 @@ impl Catalog {
     }
 
     /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated
-    /// schema. Read the epoch first, then the schemas, and pass it to [`epoch_checks`]. Costs one memory
+    /// schema. Read the epoch first, then the schemas, and pass it to `epoch_checks`. Costs one memory
     /// load.
     #[must_use]
     pub fn schema_epoch(&self) -> u64 {

@@ -16,7 +16,7 @@ impl TableVersion {
         self.stored.copy.id()
     }
 
-    /// Whether commits must be durable before they are reported. See [`Store::unsynced`].
+    /// Whether commits must be durable before they are reported. See [`mnemon_store::Store::unsynced`].
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.stored.copy.disc() == Some(Durability::Commit)

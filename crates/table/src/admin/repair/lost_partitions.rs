@@ -27,7 +27,7 @@ impl Admin {
         Box::pin(self.recreate(name, placeholder, placement)).await.map(|()| true)
     }
 
-    /// Like [`drop_table`](Self::drop_table), but only if the table or database [is lost](Self::is_lost). Returns
+    /// Like [`drop_table`](Self::drop_table), but only if the table or database is lost. Returns
     /// whether it was. Never drops a newer table of that name.
     ///
     /// # Errors
