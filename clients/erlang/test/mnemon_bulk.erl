@@ -40,6 +40,8 @@ clause_per_key() ->
 full_mailbox() ->
     Cost = fun() -> reductions(fun() -> [mnemon:transaction(fun mnemon:write/1, [{big, 1, 1}]) || _ <- lists:seq(1, 20)] end) end,
     {_, Monitor} = spawn_monitor(fun() ->
+        %% Otherwise a garbage collection would count a reduction for most of the messages.
+        process_flag(message_queue_data, off_heap),
         Empty = Cost(),
         [self() ! N || N <- lists:seq(1, 50000)],
         exit({is_slower, Cost() > 5 * Empty})
