@@ -320,6 +320,10 @@ impl EventualReplica {
             locked.queue_for_replication(timestamp, None);
             timestamp = self.clock.tick(time_ms);
         }
+        let has_expired = before.has_expiry_left || parts.expires_at.is_some() || parts.is_lost;
+        if is_new && initial.is_some() && parts.initial.is_none() && !has_expired {
+            self.apply_surviving_shares(locked, &parts, time_ms);
+        }
         let (node, start) = (self.node, self.peers.start);
         let share = Share { node, start, begun: timestamp, last: timestamp, sum: by };
         parts.count(place, share, || self.peers.with_gaps().is_empty());
@@ -331,6 +335,23 @@ impl EventualReplica {
         }
         locked.keep(parts, row.is_some());
         locked.queue_for_replication(timestamp, names);
+    }
+
+    /// Adds the increments that have survived a deletion without an initial record. The other nodes add them as soon as
+    /// they receive one.
+    fn apply_surviving_shares(
+        &self,
+        locked: &Locked<'_>,
+        parts: &crate::key_timestamps::Parts,
+        time_ms: u64,
+    ) {
+        for place in parts.shares.keys() {
+            if let (&CounterLocation::Attribute(attribute), Some(by)) = (place, parts.sum(place)) {
+                let add =
+                    Op::Counter { key: locked.key.into(), attribute, by, initial: None, expires_at: None };
+                drop(self.store.commit_one(&locked.table.copy, time_ms, &add));
+            }
+        }
     }
 
     fn written<'o>(

@@ -93,3 +93,24 @@ fn a_write_in_an_outdated_shape_is_refused() {
     extend(&node, LAST_ARITY);
     assert!(node.run(TABLES[0].0, &count_in_record("other", 1, None)).is_err());
 }
+
+#[test]
+fn increments_that_survive_a_deletion_count_in_a_record_that_a_later_increment_creates() {
+    let cluster = Cluster::new(2, Random::from_state(1));
+    cluster.nodes.iter().for_each(create);
+    let (table, record) = (TABLES[0].0, Record::new([&Term::from(0), &Term::from(0)]).unwrap().into_bytes());
+    let key = || b"k".to_vec().into();
+    let count = |initial| Op::Counter { key: key(), attribute: 1, by: 1, initial, expires_at: None };
+    let (expiry, when) = (Expiry::Never, When::Always);
+    let put = Op::Put { key: key(), body: record.clone().into(), expiry, when, over_bytes_only: false };
+    for round in
+        [vec![(0, put)], vec![(1, delete("k")), (0, count(None))], vec![(0, count(Some(record.into())))]]
+    {
+        for (place, op) in round {
+            cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+            cluster.nodes[place].run(table, &op).unwrap();
+        }
+        cluster.settle();
+        assert_eq!(cluster.difference(), None);
+    }
+}
