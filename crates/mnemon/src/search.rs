@@ -54,6 +54,16 @@ impl<'s> Search<'s> {
                 (convert(range.from, Ordering::Less), convert(range.to, Ordering::Greater));
         }
         let Some(comparison) = stale_key_order(table) else { return Ok(Self::Range(range)) };
+        Self::sorted_range(table, range, comparison, None)
+    }
+
+    /// A range of a table with a [`stale_key_order`], optionally from the record after the one with a stored key.
+    pub(crate) fn sorted_range<T>(
+        table: &Table<T>,
+        range: KeyRange,
+        comparison: Comparison,
+        after: Option<Term>,
+    ) -> Result<Self, Error> {
         let (schema, none) = (table.schema(), Term::nil());
         // Unlike a condition, a range treats `None` as the lowest key.
         let has_none = (range.from == Bound::Unbounded || range.from.as_ref() == Bound::Included(&none))
@@ -72,7 +82,7 @@ impl<'s> Search<'s> {
             .compared_by(&schema, |place| (place == 0).then(|| comparison.clone()))?;
         let sort = Sort {
             keys: vec![SortKey { place: 0, comparison, is_descending: range.reverse }],
-            after: Vec::new(),
+            after: after.map(|key| vec![key; 2]).unwrap_or_default(),
         };
         Ok(Self::Select(Cow::Owned(query.limit(range.limit).sorted_by(&schema, sort)?)))
     }

@@ -1,8 +1,10 @@
 //! Step-by-step key traversal.
 
+use std::cmp::Ordering;
 use std::ops::Bound;
 use std::pin::pin;
 
+use mnemon_table::join::StoredForm;
 use mnemon_table::{KeyRange, TableError as Error};
 use mnemon_term::{Term, TermRef};
 use serde::Serialize;
@@ -71,6 +73,14 @@ pub(crate) enum Direction {
     Backward,
 }
 
+impl Direction {
+    fn one_key_from(self, start: Bound<Term>) -> KeyRange {
+        let reverse = self == Self::Backward;
+        let (from, to) = if reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
+        KeyRange { from, to, limit: Some(1), reverse }
+    }
+}
+
 impl<T> Table<T> {
     /// The key that follows `start` in a direction, or the first one in that direction.
     pub(crate) async fn step<K: DeserializeOwned>(
@@ -83,10 +93,7 @@ impl<T> Table<T> {
         // A range also allows for a start that the key's `#[serde(with)]` rounds.
         let may_round = form.is_some() && self.table.kind() == crate::Kind::OrderedSet;
         let key = if may_round || stale_key_order(self).is_some() {
-            let (start, reverse) =
-                (start.map_or(Bound::Unbounded, Bound::Excluded), direction == Direction::Backward);
-            let (from, to) = if reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
-            let search = Search::range_in_form(self, KeyRange { from, to, limit: Some(1), reverse }, form)?;
+            let search = Box::pin(self.search_for_step(direction, start, form, within)).await?;
             let found = Box::pin(search.run(&self.table, within)).await?;
             found.first().and_then(|object| object.record().key()).map(TermRef::to_term).transpose()?
         } else {
@@ -95,6 +102,42 @@ impl<T> Table<T> {
         };
         key.map(|key| self.keys().decode(&key)).transpose()
     }
+
+    /// A table with a stale order may have equal keys in different forms, such as 1.5 and 1.50. A step from one of its
+    /// records therefore includes the equal keys that sort after it.
+    async fn search_for_step(
+        &self,
+        direction: Direction,
+        start: Option<Term>,
+        form: Option<StoredForm>,
+        within: Option<&Transaction>,
+    ) -> Result<Search<'static>, Error> {
+        if let Some((comparison, start)) = stale_key_order(self).zip(start.clone())
+            && let (key, Ordering::Equal) =
+                form.and_then(|form| form.round(start.view())).unwrap_or((start, Ordering::Equal))
+            && has_key(&self.table, &key, within).await?
+        {
+            let range = direction.one_key_from(Bound::Included(key.clone()));
+            return Search::sorted_range(self, range, comparison, Some(key));
+        }
+        Search::range_in_form(
+            self,
+            direction.one_key_from(start.map_or(Bound::Unbounded, Bound::Excluded)),
+            form,
+        )
+    }
+}
+
+async fn has_key(
+    table: &mnemon_table::Table,
+    key: &Term,
+    within: Option<&Transaction>,
+) -> Result<bool, Error> {
+    let found = match within {
+        Some(within) => within.untyped().read(table, key).await?,
+        None => table.read(key).await?,
+    };
+    Ok(found.is_some())
 }
 
 async fn step_in_stored_order(
