@@ -1,24 +1,18 @@
 //! Collations, which order stored terms as Rust orders the values that they encode.
 //!
 //! A collation maps a term to *sort bytes*, whose `memcmp` order is the order of the values. Keys and indexes store
-//! these bytes, so the mapping must never change. They extend the [key bytes](crate::key) by two tags:
-//!
-//! | bytes | term |
-//! |---|---|
-//! | `02` | `nil`, which stands for `None` |
-//! | `03`, parts, `00` | a term of the expected form; each part is a number, a text or a nested value |
-//! | its key bytes | any other term, such as a variant that was added later |
-//!
-//! Invariant: two terms have the same sort bytes only if they encode equal values. No sort bytes are a prefix of others.
+//! these bytes, so the mapping must never change.
 
 mod address;
 mod decimal;
+mod sort_bytes;
 mod time;
 
 use serde::{Deserialize, Serialize};
 
-use crate::key::{self, END, Keying, NONE, SOME};
-use crate::{MapRef, RecordRef, Term, TermRef};
+use crate::key::SOME;
+use crate::{RecordRef, Term, TermRef};
+use sort_bytes::Encoder;
 
 /// The order of the values of one Rust type. Except in `Plain` and `Default`, `nil` comes first, so the collation of a
 /// type is also that of its `Option`. Logs store variants by position, so only append new ones.
@@ -54,6 +48,9 @@ pub enum Collation {
     Reverse(Box<Collation>),
     /// An order in which `nil` stands for a default value, given as an encoded record with one attribute.
     Default(Vec<u8>, Box<Collation>),
+    /// In a recursive type, the order of a tuple, sequence, map, struct or enum that contains the value. 0 is the
+    /// innermost one.
+    Enclosing(u8),
 }
 
 /// A field or a variant.
@@ -111,62 +108,17 @@ impl Collation {
     #[inline]
     pub fn encode(&self, term: TermRef<'_>, out: &mut Vec<u8>) {
         match self {
-            Self::Plain => plain(term, out),
             Self::Default(_, inner) => inner.encode(self.resolve(term), out),
-            _ => self.encode_optional(term, out),
+            _ => Encoder::new(self).encode(term, out),
         }
-    }
-
-    fn encode_optional(&self, term: TermRef<'_>, out: &mut Vec<u8>) {
-        let is_variant =
-            || matches!(self, Self::Enum(variants) if variants.iter().any(|of| of.is_named(term)));
-        if term.is_nil() && !is_variant() {
-            return out.push(NONE);
-        }
-        let start = out.len();
-        out.push(SOME);
-        if self.encode_parts(term, out).is_some() {
-            out.push(END);
-        } else {
-            out.truncate(start);
-            plain(term, out);
-        }
-    }
-
-    /// Returns `None` if the term does not have the expected form.
-    fn encode_parts(&self, term: TermRef<'_>, out: &mut Vec<u8>) -> Option<()> {
-        match (self, term) {
-            (Self::Time | Self::ZonedTime, _) => time::encode(term, out)?,
-            (Self::Decimal, _) => decimal::encode(term, out)?,
-            (Self::Address, _) => address::encode(term.as_str()?, out)?,
-            (Self::Tuple(parts), TermRef::Tuple(values) | TermRef::List(values)) => {
-                encode_each(parts, values.iter(), out)
-            }
-            (Self::List(element), TermRef::Tuple(values) | TermRef::List(values)) => {
-                values.iter().for_each(|value| element.encode_optional(value, out));
-            }
-            (Self::Set(element), TermRef::Tuple(values) | TermRef::List(values)) => {
-                append_sorted(values.iter().map(|value| element.sort_bytes(value)), out);
-            }
-            (Self::Map(keys, values), TermRef::Map(pairs)) => {
-                let entry = |(key, value)| [keys.sort_bytes(key), values.sort_bytes(value)].concat();
-                append_sorted(pairs.iter().map(entry), out);
-            }
-            (Self::Struct(fields), TermRef::Map(pairs)) => encode_struct(fields, pairs, out),
-            (Self::Enum(variants), TermRef::Tuple(values)) => {
-                encode_variant(variants, values.get(0)?, values.iter().skip(1), out)?;
-            }
-            (Self::Enum(variants), _) => encode_variant(variants, term, std::iter::empty(), out)?,
-            (Self::Reverse(inner), _) => append_reversed(inner.sort_bytes(term), out),
-            _ => return None,
-        }
-        Some(())
     }
 
     /// Whether the Rust type may have stored two equal values as different terms.
     pub fn has_synonyms(&self) -> bool {
         match self {
             Self::Plain | Self::Nullable | Self::Time | Self::Address => false,
+            // The enclosing collation answers for itself.
+            Self::Enclosing(_) => false,
             Self::ZonedTime | Self::Decimal | Self::Set(_) | Self::Default(..) => true,
             Self::Tuple(parts) => parts.iter().any(Self::has_synonyms),
             Self::List(inner) | Self::Reverse(inner) => inner.has_synonyms(),
@@ -224,58 +176,4 @@ impl Collation {
             _ => self == wanted,
         }
     }
-}
-
-#[inline]
-fn plain<'t>(term: impl Into<TermRef<'t>>, out: &mut Vec<u8>) {
-    key::encode(term, Keying::Numeric, out);
-}
-
-fn encode_each<'t>(parts: &[Collation], values: impl Iterator<Item = TermRef<'t>>, out: &mut Vec<u8>) {
-    for (position, value) in values.enumerate() {
-        parts.get(position).unwrap_or(&Collation::Plain).encode_optional(value, out);
-    }
-}
-
-fn encode_struct(fields: &[Member<Collation>], pairs: MapRef<'_>, out: &mut Vec<u8>) {
-    let mut known = 0;
-    for field in fields {
-        let value = pairs.iter().find(|(name, _)| field.is_named(*name));
-        known += usize::from(value.is_some());
-        field.content.encode_optional(value.map_or(TermRef::NIL, |(_, value)| value), out);
-    }
-    if known == pairs.len() {
-        return;
-    }
-    // The fields that a newer program has added also distinguish its keys.
-    for (name, value) in pairs {
-        if !value.is_nil() && !fields.iter().any(|field| field.is_named(name)) {
-            plain(name, out);
-            plain(value, out);
-        }
-    }
-}
-
-fn encode_variant<'t>(
-    variants: &[Member<Vec<Collation>>],
-    name: TermRef<'_>,
-    values: impl Iterator<Item = TermRef<'t>>,
-    out: &mut Vec<u8>,
-) -> Option<()> {
-    let (rank, variant) = (0_i64..).zip(variants).find(|(_, variant)| variant.is_named(name))?;
-    plain(rank, out);
-    encode_each(&variant.content, values, out);
-    Some(())
-}
-
-fn append_sorted(parts: impl Iterator<Item = Vec<u8>>, out: &mut Vec<u8>) {
-    let mut parts = Vec::from_iter(parts);
-    parts.sort_unstable();
-    out.extend(parts.into_iter().flatten());
-}
-
-/// Complementing the bytes reverses their order, because none are a prefix of others.
-fn append_reversed(mut bytes: Vec<u8>, out: &mut Vec<u8>) {
-    bytes.iter_mut().for_each(|byte| *byte = !*byte);
-    plain(bytes.as_slice(), out);
 }

@@ -45,9 +45,17 @@ impl Order {
 #[derive(Default)]
 struct Tracer {
     found: Order,
-    /// The types that contain the current part.
-    enclosing: Vec<&'static str>,
+    /// The types that contain the current part, outermost first.
+    enclosing: Vec<Enclosing>,
+    /// The number of collations that contain the current part. Options and newtypes have none.
+    depth: u8,
     parts: usize,
+}
+
+struct Enclosing {
+    read_type: &'static str,
+    depth: u8,
+    is_reversed: bool,
 }
 
 impl Tracer {
@@ -55,24 +63,41 @@ impl Tracer {
         self.parts += 1;
         let is_within_limits = self.parts <= PARTS_MAX && self.enclosing.len() < LEVELS_MAX;
         let Some(request) = part.request().filter(|_| is_within_limits) else { return self.hidden() };
-        if request.is_derived && self.enclosing.contains(&request.read_type) {
-            // No collation can describe a recursive type.
-            self.found.is_uncertain = true;
-            return Collation::Plain;
-        }
-        self.enclosing.push(request.read_type);
-        let collation = self.well_known(part, request).unwrap_or_else(|| self.by_structure(part, request));
+        let (read_type, is_reversed) =
+            (request.read_type, request.declared_type.starts_with("core::cmp::Reverse<"));
+        let repeated = self.enclosing.iter().position(|of| request.is_derived && of.read_type == read_type);
+        self.enclosing.push(Enclosing { read_type, depth: self.depth, is_reversed });
+        let collation = match repeated {
+            Some(first) => self.recursion(first),
+            None => self.well_known(part, request).unwrap_or_else(|| self.by_structure(part, request)),
+        };
         self.enclosing.pop();
         if request.has_format() {
             self.found.is_uncertain |= collation.is_plain_except_for_nil() && part.is_formatted_text();
             self.found.is_irregular = true;
         }
-        if !request.declared_type.starts_with("core::cmp::Reverse<") {
+        if !is_reversed {
             return collation;
         }
         // A collation cannot put `None` last.
         self.found.is_uncertain |= request.form == Form::Option;
         Collation::Reverse(Box::new(collation))
+    }
+
+    /// The collation of a type that is also the enclosing one at this position.
+    fn recursion(&mut self, first: usize) -> Collation {
+        let is_reversed = self.enclosing[first + 1..].iter().any(|of| of.is_reversed);
+        let levels = self.depth.checked_sub(self.enclosing[first].depth + 1).filter(|_| !is_reversed);
+        self.found.is_uncertain |= levels.is_none();
+        levels.map_or(Collation::Plain, Collation::Enclosing)
+    }
+
+    /// Traces a part of a tuple, sequence, map, struct or enum.
+    fn inside<R>(&mut self, trace: impl FnOnce(&mut Self) -> R) -> R {
+        self.depth += 1;
+        let traced = trace(self);
+        self.depth -= 1;
+        traced
     }
 
     fn hidden(&mut self) -> Collation {
@@ -106,7 +131,8 @@ impl Tracer {
     }
 
     fn by_structure(&mut self, part: &Part, request: Request) -> Collation {
-        let mut element = |at| Box::new(self.collation(&part.child(Step::Element(at))));
+        let mut element =
+            |at| Box::new(self.inside(|tracer| tracer.collation(&part.child(Step::Element(at)))));
         match request.form {
             Form::Unit | Form::Bool | Form::Int(..) | Form::Float | Form::Text | Form::Bytes => {
                 Collation::Plain
@@ -114,7 +140,7 @@ impl Tracer {
             Form::Map if !request.is_derived => Collation::Map(element(0), element(1)),
             Form::Any | Form::Map => self.hidden(),
             // Unlike `Content`, this step reveals the type inside.
-            Form::Newtype if request.is_derived => *element(0),
+            Form::Newtype if request.is_derived => self.collation(&part.child(Step::Element(0))),
             Form::Newtype => self.collation(&part.child(Step::Content)),
             Form::Sequence => match (crate_and_name(request.read_type), element(0)) {
                 (Some((_, "HashSet" | "IndexSet")), element) => Collation::Set(element),
@@ -128,12 +154,12 @@ impl Tracer {
                 }
                 (content, _) => content,
             },
-            Form::Tuple(len) => match self.elements(part, len) {
+            Form::Tuple(len) => match self.inside(|tracer| tracer.elements(part, len)) {
                 elements if elements.iter().all(Collation::is_plain) => Collation::Plain,
                 elements => Collation::Tuple(elements),
             },
-            Form::Struct(listed) => self.fields(part, listed),
-            Form::Enum(listed) => self.variants(part, listed),
+            Form::Struct(listed) => self.inside(|tracer| tracer.fields(part, listed)),
+            Form::Enum(listed) => self.inside(|tracer| tracer.variants(part, listed)),
         }
     }
 
@@ -167,7 +193,7 @@ impl Tracer {
             let variant = part.child(Step::Member(names[0]));
             let values = match variant.form() {
                 Some(Form::Tuple(len)) => self.elements(&variant, len),
-                Some(Form::Struct(listed)) => vec![self.fields(&variant, listed)],
+                Some(Form::Struct(listed)) => vec![self.inside(|tracer| tracer.fields(&variant, listed))],
                 _ => vec![self.hidden()],
             };
             variants.push(member(names, values));

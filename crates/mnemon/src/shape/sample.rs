@@ -208,7 +208,9 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        let name = variants.first().copied().ok_or(Stop)?;
+        // The first variant of a recursive enum may contain the enum itself.
+        let name = if self.levels > LEVELS_MAX / 2 { variants.first() } else { variants.last() };
+        let name = name.copied().ok_or(Stop)?;
         visitor.visit_enum(Variant { name, sample: self.within()? })
     }
 }

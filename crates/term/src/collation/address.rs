@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::plain;
+use super::sort_bytes::plain;
 
 pub(super) fn encode(text: &str, out: &mut Vec<u8>) -> Option<()> {
     let socket = text.parse::<SocketAddr>().ok();

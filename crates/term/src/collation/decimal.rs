@@ -1,6 +1,6 @@
 //! The sort bytes of decimal numbers: the sign, the position of the first significant digit, and the digits.
 
-use super::{append_reversed, plain};
+use super::sort_bytes::{append_reversed, plain};
 use crate::TermRef;
 
 pub(super) fn encode(term: TermRef<'_>, out: &mut Vec<u8>) -> Option<()> {

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::plain;
+use super::sort_bytes::plain;
 use crate::TermRef;
 
 const DAY_SECONDS: i64 = 86_400;

@@ -30,6 +30,7 @@ fn examples() -> Vec<(Collation, Term)> {
         ),
         (Collation::Reverse(decimal()), "1"),
         (Collation::Default(default, decimal()), "null"),
+        (Collation::Tuple(vec![Collation::Decimal, Collation::Enclosing(0)]), "[0, [0, null]]"),
     ];
     examples.map(|(collation, text)| (collation, json::parse(text.as_bytes()).expect("valid JSON"))).into()
 }

@@ -33,6 +33,31 @@ fn mixed(r: &mut Random) -> Mixed {
     }
 }
 
+/// Recurs in its first variant, and through each kind of container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Formula {
+    Sum(Box<Self>, Box<Self>),
+    Scaled { of: Option<Box<Self>>, by: Decimal },
+    Cases(Cases),
+    Amount(Decimal),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Cases(BTreeMap<Level, Vec<(Formula, Option<Cases>)>>);
+
+fn formula(r: &mut Random) -> Formula {
+    match r.below(6) {
+        0 => Formula::Sum(Box::new(formula(r)), Box::new(formula(r))),
+        1 => Formula::Scaled { of: maybe(r, formula).map(Box::new), by: decimal(r) },
+        2 => Formula::Cases(cases(r)),
+        _ => Formula::Amount(decimal(r)),
+    }
+}
+
+fn cases(r: &mut Random) -> Cases {
+    Cases([(level(r), vec![(formula(r), r.chance(20).then(|| cases(r)))])].into())
+}
+
 pub(super) async fn check_all(node: &Node, seed: &Seed, is_partitioned: bool) {
     check(node, "mixed", is_partitioned, seed.random(1), |r| maybe(r, mixed)).await;
     check(node, "optional", is_partitioned, seed.random(2), |r| maybe(r, int)).await;
@@ -91,6 +116,29 @@ async fn local_keys_agree_with_a_btree_map() {
     check_all(&node, &seed, false).await;
     check(&node, "struct", false, seed.random(3), invoice_id).await;
     check(&node, "time", false, seed.random(4), system_time).await;
+}
+
+#[tokio::test]
+async fn keys_of_a_recursive_type_agree_with_a_btree_map() {
+    let (node, seed) = (crate::node().await, Seed::of("keys_of_a_recursive_type_agree_with_a_btree_map"));
+    check(&node, "formulas", false, seed.random(0), formula).await;
+}
+
+#[tokio::test]
+async fn a_walk_visits_each_form_of_a_key_in_a_table_that_is_not_rebuilt() {
+    let node = crate::node().await;
+    let define = || node.open_or_create::<(Decimal, u8)>("prices").kind(Kind::OrderedSet);
+    create_as_released(&node, define()).await;
+    let (table, prices) = (define().await.unwrap(), ["9", "9.5", "9.50", "9.500", "10"]);
+    for price in prices {
+        table.write(&(price.parse().unwrap(), 0)).await.unwrap();
+    }
+    for pair in prices.windows(2) {
+        let [low, high]: [Decimal; 2] = [0, 1].map(|at| pair[at].parse().unwrap());
+        assert_eq!(table.next(&low).await.unwrap().unwrap().to_string(), pair[1]);
+        assert_eq!(table.prev(&high).await.unwrap().unwrap().to_string(), pair[0]);
+    }
+    assert_eq!(table.next(&Decimal::new(900, 2)).await.unwrap(), Some(Decimal::new(95, 1)));
 }
 
 #[tokio::test]

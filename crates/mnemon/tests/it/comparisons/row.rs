@@ -37,7 +37,7 @@ impl Column {
 
     /// Whether its order is known only by decoding, so that no index can have it.
     pub(super) fn is_decoded(&self) -> bool {
-        ["TAGGED", "ADJACENT", "UNTAGGED", "TREE", "SPARSE", "CASELESS", "DAY_FIRST"].contains(&self.name)
+        ["TAGGED", "ADJACENT", "UNTAGGED", "SPARSE", "CASELESS", "DAY_FIRST"].contains(&self.name)
     }
 }
 
