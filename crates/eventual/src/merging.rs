@@ -165,7 +165,7 @@ impl EventualReplica {
 
     /// Counts from zero in attributes that have increments but are nil. This happens when two nodes create a record
     /// by incrementing different attributes.
-    fn start_nil_counters(&self, locked: &Locked<'_>, parts: &Parts, now_ms: u64) {
+    pub(crate) fn start_nil_counters(&self, locked: &Locked<'_>, parts: &Parts, now_ms: u64) {
         for place in parts.shares.keys() {
             if let CounterLocation::Attribute(attribute) = place
                 && let Some(row) = locked.row().filter(|row| row.as_collection().is_none())

@@ -10,7 +10,7 @@ use mnemon_store::{Cause, Expiry, Kind, Op, OpError, Outcome, Row, StoreError, T
 use crate::change::value_of;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{CounterLocation, Share};
+use crate::key_timestamps::{CounterLocation, Parts, Share};
 use crate::table::Locked;
 
 /// Maximum combined size of a key and its value: half the message limit between nodes.
@@ -320,8 +320,7 @@ impl EventualReplica {
             locked.queue_for_replication(timestamp, None);
             timestamp = self.clock.tick(time_ms);
         }
-        let has_expired = before.has_expiry_left || parts.expires_at.is_some() || parts.is_lost;
-        if is_new && initial.is_some() && parts.initial.is_none() && !has_expired {
+        if is_new && initial.is_some() && parts.initial.is_none() && !parts.is_lost {
             self.apply_surviving_shares(locked, &parts, time_ms);
         }
         let (node, start) = (self.node, self.peers.start);
@@ -339,12 +338,7 @@ impl EventualReplica {
 
     /// Adds the increments that have survived a deletion without an initial record. The other nodes add them as soon as
     /// they receive one.
-    fn apply_surviving_shares(
-        &self,
-        locked: &Locked<'_>,
-        parts: &crate::key_timestamps::Parts,
-        time_ms: u64,
-    ) {
+    fn apply_surviving_shares(&self, locked: &Locked<'_>, parts: &Parts, time_ms: u64) {
         for place in parts.shares.keys() {
             if let (&CounterLocation::Attribute(attribute), Some(by)) = (place, parts.sum(place)) {
                 let add =
@@ -352,6 +346,7 @@ impl EventualReplica {
                 drop(self.store.commit_one(&locked.table.copy, time_ms, &add));
             }
         }
+        self.start_nil_counters(locked, parts, time_ms);
     }
 
     fn written<'o>(

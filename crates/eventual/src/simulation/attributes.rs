@@ -96,21 +96,29 @@ fn a_write_in_an_outdated_shape_is_refused() {
 
 #[test]
 fn increments_that_survive_a_deletion_count_in_a_record_that_a_later_increment_creates() {
-    let cluster = Cluster::new(2, Random::from_state(1));
-    cluster.nodes.iter().for_each(create);
-    let (table, record) = (TABLES[0].0, Record::new([&Term::from(0), &Term::from(0)]).unwrap().into_bytes());
-    let key = || b"k".to_vec().into();
-    let count = |initial| Op::Counter { key: key(), attribute: 1, by: 1, initial, expires_at: None };
-    let (expiry, when) = (Expiry::Never, When::Always);
-    let put = Op::Put { key: key(), body: record.clone().into(), expiry, when, over_bytes_only: false };
-    for round in
-        [vec![(0, put)], vec![(1, delete("k")), (0, count(None))], vec![(0, count(Some(record.into())))]]
+    let record = |last| Record::new([Term::from(0), Term::from(0), last].iter()).unwrap().into_bytes();
+    let (table, key) = (TABLES[0].0, || b"k".to_vec().into());
+    for (last, expires_at) in
+        [(Term::from(0), None), (Term::from(0), Some(START_MS + 60_000)), (Term::nil(), None)]
     {
-        for (place, op) in round {
+        let cluster = Cluster::new(2, Random::from_state(1));
+        cluster.nodes.iter().for_each(create);
+        cluster.nodes.iter().for_each(|node| extend(node, 3));
+        let run = |place: usize, op| {
             cluster.nodes.iter().for_each(|node| node.clock.advance(1));
             cluster.nodes[place].run(table, &op).unwrap();
+        };
+        let (body, expiry, when) = (record(Term::from(0)).into(), Expiry::Never, When::Always);
+        run(0, Op::Put { key: key(), body, expiry, when, over_bytes_only: false });
+        cluster.settle();
+        run(1, delete("k"));
+        run(0, Op::Counter { key: key(), attribute: 2, by: 1, initial: None, expires_at: None });
+        send_batch(&cluster, 1, 0);
+        for place in [0, 1] {
+            let initial = Some(record(last.clone()).into());
+            run(place, Op::Counter { key: key(), attribute: 1, by: 1, initial, expires_at });
         }
         cluster.settle();
-        assert_eq!(cluster.difference(), None);
+        assert_eq!(cluster.difference(), None, "{last:?}, {expires_at:?}");
     }
 }
