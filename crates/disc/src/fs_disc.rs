@@ -89,10 +89,12 @@ impl FsDisc {
 }
 
 impl Disc for FsDisc {
-    /// The free space, including blocks that only root may use. `None` if the file system reports no size.
+    /// The free space that this process may use. `None` if the file system reports no size.
     fn free_bytes(&self) -> Option<u64> {
         let space = rustix::fs::fstatvfs(&self.directory).ok().filter(|space| space.f_blocks > 0)?;
-        Some(space.f_bfree.saturating_mul(space.f_frsize))
+        // By default, ext4 reserves 5 % of its blocks for root.
+        let blocks = if rustix::process::geteuid().is_root() { space.f_bfree } else { space.f_bavail };
+        Some(blocks.saturating_mul(space.f_frsize))
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
