@@ -275,7 +275,8 @@ impl Store {
                 continue;
             }
             let is_final = |known: &TableFiles| !known.can_be_merged(copy.len(), &**directory.disc());
-            if let Some(known) = known.filter(|known| known.clock() >= last_logged).filter(is_final) {
+            let current = known.filter(|known| known.clock() >= last_logged);
+            if let Some(known) = current.filter(is_final) {
                 refs.push(known);
                 continue;
             }
@@ -286,6 +287,11 @@ impl Store {
             let is_changed = change.is_some_and(|change| change.table == copy.id());
             job.enter("writing to disc", if is_changed { copy.len() as u64 } else { 0 });
             let written = match self.save_rows(directory, copy, &snapshot, job) {
+                // Merging a patch is optional.
+                Err(StoreError::DiscFull(_)) if current.is_some() => {
+                    refs.extend(current);
+                    continue;
+                }
                 // Tables that have swapped their rows must be written together or not at all.
                 Err(StoreError::DiscFull(_))
                     if change.is_none() && copy.swapped() <= known.map_or(0, |known| known.clock()) =>

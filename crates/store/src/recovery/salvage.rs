@@ -194,7 +194,11 @@ impl Store {
             Ok::<(), StoreError>(())
         })?;
         found.entries += in_patch.entries;
-        found.damage.extend(in_patch.damage);
+        let outdated = (!in_patch.damage.is_empty()).then(|| DiscError::Missing {
+            file: "part of the table's patch".to_owned(),
+            what: "deleted or outdated rows may have returned from its last complete checkpoint".to_owned(),
+        });
+        found.damage.extend(in_patch.damage.into_iter().chain(outdated));
         if !in_patch.meta.is_empty() {
             found.meta = in_patch.meta;
         }

@@ -135,3 +135,65 @@ fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_no
         assert_eq!(all(&start(&after.restart(Fate::Lost)).unwrap()), all(&again), "round {round}");
     }
 }
+
+/// A table whose patch is current. Its many removed keys make it seem much smaller than it is.
+fn with_patch(disc: &FaultyDisc, seed: &Seed) -> Node {
+    let (mut node, mut random, table) = (filled(disc), seed.random(0), TABLES[0]);
+    let key = |number: u64| number.to_be_bytes().to_vec().into();
+    let mut put = |numbers: std::ops::Range<u64>, bytes| {
+        Vec::from_iter(numbers.map(|number| {
+            let body = Vec::from_iter((0..bytes).map(|_| random.next() as u8)).into();
+            let (expiry, when) = (Expiry::Never, When::Always);
+            TableOp { table, op: Op::Put { key: key(number), body, expiry, when, over_bytes_only: false } }
+        }))
+    };
+    let remove = |number| TableOp {
+        table,
+        op: Op::Delete { key: key(number), cause: mnemon_store::Cause::Delete, version: 0 },
+    };
+    node.directory.keep_reserve(4_096);
+    put(100..200, ROW_BYTES).into_iter().chain(put(1_000..3_000, 1)).for_each(|op| commit(&node, vec![op]));
+    node.perform(&Step::Maintain).unwrap();
+    put(200..220, ROW_BYTES)
+        .into_iter()
+        .chain((1_000..3_000).map(remove))
+        .for_each(|op| commit(&node, vec![op]));
+    node.sync();
+    wait_for_preparer(&node, disc);
+    disc.set_capacity(Some(used(disc) + 40 * ROW_BYTES as u64));
+    node.perform(&Step::Maintain).unwrap();
+    assert!(node.directory.manifest().checkpoints.iter().any(is_patch));
+    node
+}
+
+fn is_patch(file: &mnemon_disc::CheckpointRef) -> bool {
+    file.table & mnemon_disc::CheckpointRef::PATCH != 0
+}
+
+#[test]
+fn a_patch_that_cannot_be_merged_does_not_hold_the_log() {
+    let disc = FaultyDisc::new();
+    let mut node = with_patch(&disc, &Seed::of("a_patch_that_cannot_be_merged_does_not_hold_the_log"));
+    commit(&node, vec![count(1, 1)]);
+    node.sync();
+    disc.set_capacity(None);
+    wait_for_preparer(&node, &disc);
+    let log_from = node.directory.manifest().log_from;
+    disc.set_capacity(Some(used(&disc) + 12 * ROW_BYTES as u64));
+    node.perform(&Step::Maintain).unwrap();
+    assert!(node.directory.manifest().log_from > log_from);
+    assert_eq!(all(&start(&disc.restart(Fate::Lost)).unwrap()), all(&node));
+}
+
+#[test]
+fn the_repair_of_a_patch_reports_that_older_rows_may_have_returned() {
+    let disc = FaultyDisc::new();
+    let node =
+        with_patch(&disc, &Seed::of("the_repair_of_a_patch_reports_that_older_rows_may_have_returned"));
+    let (damaged, patch) =
+        (disc.copy(), node.directory.manifest().checkpoints.iter().copied().find(is_patch));
+    mnemon_disc::Disc::remove(&damaged, &patch.unwrap().file()).unwrap();
+    let repaired = Store::new(StoreConfig::new(Box::new(mnemon_store::ManualClock::at(1))));
+    let report = repaired.salvage(&mnemon_disc::Salvage::of(Arc::new(damaged)).unwrap()).unwrap();
+    assert!(report.tables[0].damage.iter().any(|damage| damage.to_string().contains("outdated rows")));
+}
