@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon::otp::ExitReason;
-use mnemon::{Term, Transaction};
+use mnemon::{Term, Transaction, TransactionOptions};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -19,11 +19,13 @@ use crate::context::Turn;
 use crate::dead_letters::record_failure;
 use crate::host::{Call, Host};
 use crate::inbox::{self, Entry, EntryId, Sender};
-use crate::replies::{Ledger, Seen};
+use crate::replies::{Deadline, Ledger, Seen};
 use crate::wire::Response;
 
 /// How long the first message of a batch may wait for the others.
 const MAX_DELAY: Duration = Duration::from_millis(100);
+/// After this many attempts a transaction blocks the writers that it conflicts with, so a slow handler needs time for all.
+const ATTEMPTS_TO_WIN: u32 = 6;
 
 pub(crate) enum Job {
     Stored(EntryId),
@@ -31,6 +33,10 @@ pub(crate) enum Job {
 }
 
 impl Job {
+    pub(crate) fn is_timer(&self) -> bool {
+        matches!(self, Self::Stored(id) if id.is_timer())
+    }
+
     pub(crate) fn respond(self, response: Option<Response>) {
         if let (Self::Call(mut call), Some(response)) = (self, response) {
             call.respond(response);
@@ -61,11 +67,24 @@ pub(crate) struct Outcome {
 
 impl Batch<'_> {
     pub(crate) async fn commit(&self) -> Result<Outcome, mnemon::Error> {
-        self.host.service.node.transaction(|transaction| self.attempt(transaction)).await
+        let service = &self.host.service;
+        let has_calls = self.jobs.iter().any(|job| matches!(job, Job::Call(_)));
+        let deadline = if has_calls { Deadline::start(service).await? } else { None };
+        let mut options = TransactionOptions::default();
+        let retry_time = service.settings.handler_timeout.saturating_mul(ATTEMPTS_TO_WIN);
+        options.deadline_ms = options.deadline_ms.max(retry_time.as_millis().try_into().unwrap_or(u64::MAX));
+        service
+            .node
+            .transaction_with(options, |transaction| self.attempt(transaction, deadline.as_ref()))
+            .await
     }
 
-    async fn attempt(&self, transaction: Transaction) -> Result<Outcome, mnemon::Error> {
-        let mut ledger = Ledger::new(&self.host.service, &transaction);
+    async fn attempt(
+        &self,
+        transaction: Transaction,
+        deadline: Option<&Deadline>,
+    ) -> Result<Outcome, mnemon::Error> {
+        let mut ledger = Ledger::new(&self.host.service, &transaction, deadline);
         if self.reads_mailbox {
             // Concurrent reads share one round trip to the leader.
             let look_up = async {

@@ -59,21 +59,30 @@ pub(crate) async fn call(
     id: Option<&str>,
 ) -> Result<Term, Error> {
     let (hash, deadline) = (routing::hash(&key), Instant::now() + service.settings.call_timeout);
-    let ticket = Ticket::new(service, hash);
-    let origin = id.map_or_else(|| ticket.origin(), |id| Origin::Keyed(id.to_owned()));
-    let mut request = Request { key, message, origin, sent_ms: 0 };
+    let new_try = || {
+        let (origin, ticket) = match id {
+            Some(id) => (Origin::Keyed(id.to_owned()), None),
+            None => {
+                let ticket = Ticket::new(service, hash);
+                (ticket.origin(), Some(ticket))
+            }
+        };
+        (Request { key: key.clone(), message: message.clone(), origin, sent_ms: service.now_ms() }, ticket)
+    };
+    // A try that may have taken effect is repeated unchanged. Others release their ticket, which holds later replies.
+    let mut in_doubt = None;
     let servers = || service.name.clone();
-    let (mut tried, mut pause, mut may_have_effect) = (Vec::<String>::new(), FIRST_PAUSE, false);
+    let (mut tried, mut pause) = (Vec::<String>::new(), FIRST_PAUSE);
     let mut cause = "no reachable node runs them".to_owned();
     let error = loop {
         let untried =
             routing::members(service).into_iter().filter(|of| tried.iter().all(|node| node != of.node()));
         if let Some(member) = untried.max_by_key(|member| routing::rank(member.node(), hash)) {
-            if !may_have_effect {
-                request.sent_ms = service.now_ms();
-            }
+            let was_in_doubt = in_doubt.is_some();
+            let (request, ticket) = in_doubt.take().unwrap_or_else(new_try);
             let response = ask(service, &member, &request, deadline).await;
-            may_have_effect |= matches!(response, Response::Unknown(_));
+            in_doubt =
+                (was_in_doubt || matches!(response, Response::Unknown(_))).then_some((request, ticket));
             match response {
                 Response::Reply(reply) => return Ok(reply),
                 Response::Failed(cause) => break Error::Failed { servers: servers(), cause },
@@ -97,6 +106,7 @@ pub(crate) async fn call(
         tried.clear();
         pause = LONGEST_PAUSE.min(2 * pause);
     };
+    let may_have_effect = in_doubt.is_some();
     Err(match error {
         // An earlier try may still commit, whatever the last one has reported.
         Error::Unavailable { servers, cause } if may_have_effect => Error::OutcomeUnknown { servers, cause },

@@ -2,8 +2,12 @@
 //!
 //! Calls with an idempotency key have one row each. Other calls share one row per key and calling session. Each of these
 //! names the oldest call to its key that the session still waits for, so the row holds only the replies in flight.
+//!
+//! A row that has expired cannot be told from one that never existed, and a pause or a split can delay a commit for any
+//! time. A transaction that finds no row therefore also reads a [`Deadline`].
 
 use std::collections::hash_map::{Entry, HashMap};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon::{Record, Term, Transaction};
@@ -26,6 +30,55 @@ pub(crate) struct Replies {
     replies: Vec<(u64, Term)>,
 }
 
+impl Replies {
+    fn empty(id: RepliesId) -> Self {
+        Self { id, oldest: 0, replies: Vec::new() }
+    }
+}
+
+/// How long any reply is kept at least.
+fn shortest_lifetime(service: &Service) -> Duration {
+    service.settings.retention.min(CALL_LIFETIME)
+}
+
+/// An empty row that expires before any reply that is recorded from now on. A transaction that has read it cannot commit
+/// after that. All nodes share the same few rows.
+pub(crate) struct Deadline(RepliesId);
+
+impl Deadline {
+    /// Stores the row, unless that has been done. Returns `None` if replies are not kept.
+    pub(crate) async fn start(service: &Service) -> Result<Option<Self>, mnemon::Error> {
+        let lifetime = shortest_lifetime(service);
+        let Some(step_ms) = u64::try_from(lifetime.as_millis() / 4).ok().filter(|step| *step > 0) else {
+            return Ok(None);
+        };
+        let at_ms = service.ms_after(lifetime / 2).next_multiple_of(step_ms);
+        let id = (Term::nil(), false, format!("until {at_ms}"));
+        if service.stored_deadline_ms.load(Relaxed) != at_ms {
+            let (replies, row) = (&service.tables.replies, &Replies::empty(id.clone()));
+            let store = |transaction: Transaction| async move {
+                if transaction.get(replies, &row.id).await?.is_some() {
+                    return Ok(());
+                }
+                let ttl = Duration::from_millis(at_ms.saturating_sub(service.now_ms()).max(1));
+                transaction.write_with_ttl(replies, row, ttl).await
+            };
+            service.node.transaction(store).await?;
+            service.stored_deadline_ms.store(at_ms, Relaxed);
+        }
+        Ok(Some(Self(id)))
+    }
+
+    async fn has_passed(&self, service: &Service, transaction: &Transaction) -> Result<bool, mnemon::Error> {
+        let has_passed = transaction.get(&service.tables.replies, &self.0).await?.is_none();
+        if has_passed {
+            // The table may have been cleared, so the row must be stored again.
+            service.stored_deadline_ms.store(0, Relaxed);
+        }
+        Ok(has_passed)
+    }
+}
+
 /// The state of a call.
 pub(crate) enum Seen {
     New,
@@ -38,6 +91,7 @@ pub(crate) enum Seen {
 pub(crate) struct Ledger<'a> {
     service: &'a Service,
     transaction: &'a Transaction,
+    deadline: Option<&'a Deadline>,
     rows: HashMap<RepliesId, (Replies, bool)>,
 }
 
@@ -52,27 +106,32 @@ fn place(request: &Request) -> (RepliesId, u64, u64) {
 }
 
 impl<'a> Ledger<'a> {
-    pub(crate) fn new(service: &'a Service, transaction: &'a Transaction) -> Self {
-        Self { service, transaction, rows: HashMap::new() }
+    pub(crate) fn new(
+        service: &'a Service,
+        transaction: &'a Transaction,
+        deadline: Option<&'a Deadline>,
+    ) -> Self {
+        Self { service, transaction, deadline, rows: HashMap::new() }
     }
 
     pub(crate) async fn look_up(&mut self, request: &Request) -> Result<Seen, mnemon::Error> {
-        let ((id, number, _), retention) = (place(request), self.service.settings.retention);
+        let ((id, number, _), lifetime) = (place(request), shortest_lifetime(self.service));
         let (row, _) = match self.rows.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
                 let stored = self.transaction.get(&self.service.tables.replies, unknown.key()).await?;
-                let row = stored.unwrap_or_else(|| Replies {
-                    id: unknown.key().clone(),
-                    oldest: 0,
-                    replies: Vec::new(),
-                });
+                if let (None, Some(deadline)) = (&stored, self.deadline)
+                    && deadline.has_passed(self.service, self.transaction).await?
+                {
+                    return Ok(Seen::Abandoned);
+                }
+                let row = stored.unwrap_or_else(|| Replies::empty(unknown.key().clone()));
                 unknown.insert((row, false))
             }
         };
         let age = Duration::from_millis(self.service.now_ms().saturating_sub(request.sent_ms));
         // It could be a duplicate from a paused node, whose reply has expired. The other half allows for clock skew.
-        let is_too_old = !retention.is_zero() && age > retention.min(CALL_LIFETIME) / 2;
+        let is_too_old = !lifetime.is_zero() && age > lifetime / 2;
         Ok(match row.replies.iter().find(|(known, _)| *known == number) {
             Some((_, reply)) => Seen::Replied(reply.clone()),
             None if number < row.oldest || is_too_old => Seen::Abandoned,

@@ -13,14 +13,17 @@ pub(crate) fn hash(key: &Term) -> u64 {
     Record::new([key]).map_or(0, |record| xxh3_64(record.as_bytes()))
 }
 
-/// The dispatchers of the reachable nodes that run the servers.
+/// The dispatchers of the reachable nodes that run the servers. A node that is not ready, for example because its disk
+/// hangs, is listed only if none is ready.
 pub(crate) fn members(service: &Service) -> Vec<RemoteServer<Dispatcher>> {
-    let mut members = service.node.cluster().members(&service.group);
     // Another node's local tables have other rows.
-    if *service.tables.inbox.schema().placement() == Placement::Local {
-        members.retain(|member| member.node() == service.node.name());
-    }
-    members
+    let is_local = *service.tables.inbox.schema().placement() == Placement::Local;
+    let of_group = |group: &String| {
+        let mut members = service.node.cluster().members(group);
+        members.retain(|member| !is_local || member.node() == service.node.name());
+        members
+    };
+    service.groups.iter().map(of_group).find(|members| !members.is_empty()).unwrap_or_default()
 }
 
 /// The node with the highest rank owns the key. The others follow in order if it fails.

@@ -128,17 +128,18 @@ impl Scheduler {
             self.table.find().filter(range).order_by(Entry::DUE_MS).skip_unreadable()
         };
         let (mut due, later) = (between(from_ms, now_ms).stream(), between(now_ms + 1, u64::MAX));
-        let before = if from_ms == 0 { std::mem::take(&mut self.watched) } else { HashMap::new() };
+        let mut before = if from_ms == 0 { std::mem::take(&mut self.watched) } else { HashMap::new() };
         let (began, mut count) = (Instant::now(), 0_usize);
         while let Some(entry) = due.try_next().await? {
             count += 1;
             if count.is_multiple_of(MAX_RUNNING) {
                 self.update_nodes();
             }
-            let since = before.get(&entry.id).copied().unwrap_or(began);
+            let since = before.remove(&entry.id).unwrap_or(began);
             if self.owns(&entry) || began - since >= TAKE_OVER_AFTER {
                 self.start(entry).await;
-            } else if self.watched.len() < MAX_WATCHED {
+            } else if self.watched.len() + before.len() < MAX_WATCHED {
+                // Entries that are already watched keep their places, so that each entry gets its turn.
                 self.watched.insert(entry.id, since);
             }
         }

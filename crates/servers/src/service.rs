@@ -54,14 +54,16 @@ pub(crate) struct Tables {
 pub(crate) struct Service {
     pub(crate) node: Node,
     pub(crate) name: String,
-    /// The name of the cluster-wide process group of the nodes that run the servers.
-    pub(crate) group: String,
+    /// The names of the cluster-wide process groups of the nodes that run the servers: the ready ones, and the others.
+    pub(crate) groups: [String; 2],
     pub(crate) settings: Settings,
     pub(crate) tables: Tables,
     /// A random ID, which makes this handle's numbers unique.
     pub(crate) session: String,
     last_number: AtomicU64,
     pub(crate) in_flight: InFlight,
+    /// The last [`Deadline`](crate::replies::Deadline) that this handle has stored or found.
+    pub(crate) stored_deadline_ms: AtomicU64,
     /// Set while this handle runs servers.
     pub(crate) host: Mutex<Weak<Host>>,
 }
@@ -71,8 +73,20 @@ impl Service {
         let random = RandomState::new();
         let session =
             format!("{:016x}{:08x}", random.hash_one(node.name()), random.hash_one(node.now()) >> 32);
-        let (group, (last_number, in_flight, host)) = (format!("servers:{name}"), Default::default());
-        Self { node, name, group, settings, tables, session, last_number, in_flight, host }
+        let groups = [format!("servers:{name}"), format!("unready servers:{name}")];
+        let (last_number, in_flight, stored_deadline_ms, host) = Default::default();
+        Self {
+            node,
+            name,
+            groups,
+            settings,
+            tables,
+            session,
+            last_number,
+            in_flight,
+            stored_deadline_ms,
+            host,
+        }
     }
 
     /// Returns a number above `floor` and above all earlier results.

@@ -8,7 +8,7 @@
 //! └─ dispatcher       receives other nodes' calls, and starts the keys' processes
 //! ```
 //!
-//! The dispatcher represents the node in the servers' process group. It stops first, so other nodes take over at once.
+//! The dispatcher represents the node in one of the servers' process groups. It stops first, so other nodes take over at once.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ use crate::{Error, effects, process, scheduler};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the alarm for a stuck message lasts. While the message waits, it is tried more often than that.
 const STUCK_ALARM_TIME: Duration = Duration::from_secs(10);
@@ -117,7 +118,26 @@ pub(crate) async fn start_effect(host: &Arc<Host>, entry: Entry, permit: OwnedSe
     start_process(&host.service, "servers::Effect", body).await;
 }
 
-pub(crate) struct Dispatcher(Arc<Host>);
+pub(crate) struct Dispatcher {
+    host: Arc<Host>,
+    /// The process group that it is in.
+    group: Option<String>,
+}
+
+impl Dispatcher {
+    /// Moves to the group that suits the node's readiness, and sets the timer for the next check.
+    fn follow_readiness(&mut self, context: &otp::Context) -> Result<(), otp::Error> {
+        let Service { node, groups: [ready, unready], .. } = &*self.host.service;
+        let group = if node.ready().is_ok() { ready } else { unready };
+        if self.group.as_ref() != Some(group) {
+            node.cluster().join::<Self>(group, context.pid())?;
+            if let Some(previous) = self.group.replace(group.clone()) {
+                node.cluster().leave(&previous, context.pid());
+            }
+        }
+        context.send_after(READINESS_INTERVAL, ()).map(drop)
+    }
+}
 
 impl GenServer for Dispatcher {
     type Args = Arc<Host>;
@@ -128,8 +148,9 @@ impl GenServer for Dispatcher {
 
     async fn init(host: Arc<Host>, context: &mut otp::Context) -> Init<Self> {
         *host.dispatcher.lock() = Some(context.pid());
-        match host.service.node.cluster().join::<Self>(&host.service.group, context.pid()) {
-            Ok(()) => Init::Ready(Self(host)),
+        let mut dispatcher = Self { host, group: None };
+        match dispatcher.follow_readiness(context) {
+            Ok(()) => Init::Ready(dispatcher),
             Err(error) => Init::Stop(error.into()),
         }
     }
@@ -140,15 +161,23 @@ impl GenServer for Dispatcher {
         from: &ReplyTo<Response>,
         _: &mut otp::Context,
     ) -> CallOutcome<Self> {
-        self.0.enqueue_call(Call { request, responder: Some(Responder::Remote(from.clone())) });
+        self.host.enqueue_call(Call { request, responder: Some(Responder::Remote(from.clone())) });
         CallOutcome::no_reply()
     }
 
-    async fn handle_info(&mut self, info: Info, _: &mut otp::Context) -> Next<Self> {
-        if let Info::Message(Message::User(payload)) = info
-            && let Ok(activation) = payload.downcast::<Activation>()
-        {
-            start_process(&self.0.service, "servers::Server", |_| process::run(activation)).await;
+    async fn handle_info(&mut self, info: Info, context: &mut otp::Context) -> Next<Self> {
+        match info {
+            Info::Message(Message::User(payload)) => {
+                if let Ok(activation) = payload.downcast::<Activation>() {
+                    start_process(&self.host.service, "servers::Server", |_| process::run(activation)).await;
+                }
+            }
+            Info::Message(Message::Timer { .. }) => {
+                if let Err(error) = self.follow_readiness(context) {
+                    return Next::Stop(error.into());
+                }
+            }
+            _ => {}
         }
         Next::Wait
     }

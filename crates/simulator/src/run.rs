@@ -103,6 +103,8 @@ pub enum Mode {
     StoppingLastCopy,
     /// Hung disks on each node in turn, and on all at once. Needs three nodes and no tables.
     HungDisks,
+    /// Calls to durable servers while a node's disk hangs. Needs three nodes and the workload of servers.
+    HungOwner,
     /// Each cell of the table that opens `docs/reference/guarantees.md`. Needs three nodes and no tables.
     Guarantees,
     /// The replacement of many nodes in turn, under writes. Needs few `group_slots`.
@@ -184,6 +186,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::StoppingPrimary => graceful_stops::check_transactions(cluster).await,
         Mode::StoppingLastCopy => graceful_stops::check_last_copy(cluster).await,
         Mode::HungDisks => stalled_disk::check_hung_disks(cluster).await,
+        Mode::HungOwner => stalled_disk::check_hung_owner(cluster).await,
         Mode::Guarantees => guarantees::check(cluster).await,
         Mode::ReusedSlot => turnover::check_reused_slot(cluster).await,
         Mode::Turnover => {

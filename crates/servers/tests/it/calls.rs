@@ -60,13 +60,43 @@ async fn plain_calls_keep_only_the_replies_in_flight() {
     for _ in 0..1_000 {
         program.call("a", []).await.unwrap();
     }
-    let replies =
-        program.node.table::<Vec<mnemon::Term>>("journals_replies").unwrap().find().all().await.unwrap();
-    assert_eq!(
-        Vec::from_iter(replies.iter().map(|row| from_term(&row[2]))),
-        [Ok(vec![(1_000, Vec::<u32>::new())])]
-    );
+    assert_eq!(stored_replies(&program).await, 1);
     assert_eq!(program.rows("journals").await, 0, "an unchanged state is not stored");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_call_does_not_keep_the_replies_to_later_ones() {
+    let (program, _) = Program::alone(|builder| builder).await;
+    program.node.set_access("seats", mnemon::AccessMode::ReadOnly).await.unwrap();
+    let later = async {
+        for _ in 0..100 {
+            program.call("a", []).await.unwrap();
+        }
+    };
+    join!(program.call("a", [Book { holder: 1, seat: 1 }]), later).0.unwrap_err();
+    assert_eq!(stored_replies(&program).await, 1);
+}
+
+async fn stored_replies(program: &Program) -> usize {
+    let table = program.node.table::<Vec<mnemon::Term>>("journals_replies").expect("it exists");
+    let count = |row: &Vec<_>| from_term::<Vec<(u64, Vec<u32>)>>(&row[2]).expect("replies").len();
+    table.find().all().await.expect("it can be read").iter().map(count).sum()
+}
+
+/// Meanwhile another node could have handled the call, and its reply could have expired.
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_outlasts_the_retention_does_not_commit() {
+    let (program, clock) = Program::alone(|builder| builder.retention(Duration::from_mins(1))).await;
+    let pause = async {
+        until("it runs", async || program.world.waiting.load(SeqCst) == 1).await;
+        clock.advance(60_000);
+        program.world.gate.close();
+    };
+    assert_eq!(join!(program.journals.call_once("a", "id", vec![Wait, Append(1)]), pause).0, Ok(vec![1]));
+    assert_eq!(program.world.waiting.load(SeqCst), 2);
+
+    program.node.table::<Vec<mnemon::Term>>("journals_replies").unwrap().clear().await.unwrap();
+    assert_eq!(program.call("a", []).await, Ok(vec![1]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,8 +7,10 @@ use futures_util::future::join_all;
 use mnemon::otp::ExitReason;
 use mnemon_servers::Error;
 
-use crate::journal::Step::{Append, Book, Emit, Fail, Panic, Send, Timer, Wait};
-use crate::journal::{Program, name};
+use crate::journal::Step::{
+    Append, Book, Cancel, Contend, Emit, Fail, Panic, Send, Timer, Unavailable, Wait,
+};
+use crate::journal::{Program, Seat, name};
 use crate::until;
 
 #[tokio::test(start_paused = true)]
@@ -129,4 +131,31 @@ async fn messages_wait_without_failing_while_a_table_is_read_only() {
     assert!(matches!(&join_all(calls).await[..], [Err(Error::Unavailable { .. }), Ok(_)]));
     program.node.set_access("seats", mnemon::AccessMode::ReadWrite).await.unwrap();
     program.until_stored("a", &[1]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_whose_table_is_unavailable_can_be_cancelled() {
+    let (program, _) = Program::alone(|builder| builder).await;
+    program.call("a", [Timer(name("t"), Duration::ZERO, vec![Unavailable])]).await.unwrap();
+    until("it fires", async || program.world.waiting.load(SeqCst) == 1).await;
+    program.call("a", [Cancel(name("t"))]).await.unwrap();
+    assert_eq!(program.rows("journals_inbox").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_handler_wins_against_frequent_writers() {
+    let (program, clock) = Program::alone(|builder| builder).await;
+    program.send("a", [Contend, Append(1)]).await;
+    for run in 1..10 {
+        until("it has read", async || program.world.waiting.load(SeqCst) == run as usize).await;
+        let seat = Seat { holder: 0, seat: run };
+        let write = program.node.transaction(async |tx| tx.write(&program.seats, &seat).await);
+        let is_blocked = tokio::time::timeout(Duration::from_secs(1), write).await.is_err();
+        clock.advance(2_000);
+        program.world.gate.add_permits(1);
+        if is_blocked {
+            return program.until_stored("a", &[1]).await;
+        }
+    }
+    panic!("the handler never gets its turn");
 }

@@ -43,6 +43,10 @@ pub(crate) enum Step {
     Panic,
     /// Waits until the world's gate is open.
     Wait,
+    /// Reads a seat, and waits for a permit of its own from the gate.
+    Contend,
+    /// Waits for a table in vain.
+    Unavailable,
 }
 
 pub(crate) struct World {
@@ -105,6 +109,16 @@ impl Server for Journal {
                 Step::Wait => {
                     world.waiting.fetch_add(1, SeqCst);
                     drop(world.gate.acquire().await);
+                }
+                Step::Contend => {
+                    context.transaction().get(seats, &0).await?;
+                    world.waiting.fetch_add(1, SeqCst);
+                    world.gate.acquire().await?.forget();
+                }
+                Step::Unavailable => {
+                    world.waiting.fetch_add(1, SeqCst);
+                    drop(tokio::time::timeout(Duration::from_secs(2), world.gate.acquire()).await);
+                    return Err(mnemon::Error::Transforming(name("seats")).into());
                 }
             }
         }

@@ -13,6 +13,8 @@ use crate::invariants::alarms::has_alarm;
 use crate::invariants::quorum_check;
 use crate::machine;
 use crate::operations::command;
+use crate::shop::in_process;
+use crate::shop::program::{CARTS, Order, Shop};
 use crate::timeline;
 
 const STALLED: usize = 2;
@@ -69,4 +71,28 @@ pub(crate) async fn check_hung_disks(cluster: &Rc<Cluster>) {
         assert!(!checks.contains("sync"), "{checks}");
     }
     assert!(has_alarm(cluster, |alarm| alarm.name == "disc_stalled").await);
+}
+
+/// The keys of durable servers move away from a node whose disk hangs.
+pub(crate) async fn check_hung_owner(cluster: &Rc<Cluster>) {
+    for hung in [1, 2] {
+        until_redundant(cluster).await;
+        let has_started = async || in_process(cluster, hung, async |_| ()).await.is_some();
+        within(10, cluster, "the start of the servers", has_started).await;
+        let hangs = &cluster.nodes[hung].machine.disk.state.hangs;
+        hangs.fetch_add(1, Relaxed);
+        let call = async |cart| {
+            let order = Order::Checkout { id: cluster.history.new_value() };
+            let work = |Shop { carts, .. }| async move { carts.call(&cart, order).await };
+            in_process(cluster, OBSERVER, work).await.flatten().expect("the program runs")
+        };
+        // A write reveals the hang.
+        drop(call(0).await);
+        within(10, cluster, "unreadiness", async || !http::is_ready(cluster, hung).await).await;
+        sleep(Duration::from_secs(2)).await;
+        for cart in 0..4 * CARTS {
+            call(cart).await.expect("another node handles the call");
+        }
+        hangs.fetch_sub(1, Relaxed);
+    }
 }

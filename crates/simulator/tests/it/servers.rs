@@ -1,8 +1,9 @@
 //! Durable servers under faults.
 
-use mnemon_simulator::{Invariant, Scenario, Summary};
+use mnemon_simulator::{Invariant, Mode, Scenario, Summary};
 use mnemon_testkit::scaled;
 
+use crate::scripts::assert_passes;
 use crate::{assert_no_failures, runner};
 
 #[test]
@@ -23,4 +24,10 @@ fn the_check_fails_without_deduplication() {
     (scenario.settings.skips_deduplication, scenario.settings.think_ms) = (true, 100);
     let violation = runner().run(&scenario).violation.expect("a repeated call is applied twice");
     assert_eq!(violation.invariant, Invariant::Servers, "{violation}");
+}
+
+#[test]
+fn calls_avoid_a_node_whose_disk_hangs() {
+    let workloads = Scenario::for_servers(1).workloads;
+    assert_passes(&Scenario { nodes: 3, workloads, ..Scenario::for_conformance() }, Mode::HungOwner);
 }
