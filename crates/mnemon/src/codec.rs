@@ -268,7 +268,7 @@ impl<T: DeserializeOwned> Codec<T> {
             tracing::warn!(
                 table = table.name(),
                 "the key's type hides a decimal or a UTC offset from serde, so equal keys such as 1.5 and 1.50 name \
-                 different records; normalize the keys, or use a key type without `tag`, `untagged` or `flatten`"
+                 different records; normalize the keys, or use a key type without `tag`, `untagged`, `flatten` or recursion"
             );
         }
     }

@@ -117,7 +117,7 @@ impl Collation {
     pub fn has_synonyms(&self) -> bool {
         match self {
             Self::Plain | Self::Nullable | Self::Time | Self::Address => false,
-            // The enclosing collation answers for itself.
+            // The caller checks the enclosing collation.
             Self::Enclosing(_) => false,
             Self::ZonedTime | Self::Decimal | Self::Set(_) | Self::Default(..) => true,
             Self::Tuple(parts) => parts.iter().any(Self::has_synonyms),

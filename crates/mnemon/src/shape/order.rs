@@ -63,8 +63,7 @@ impl Tracer {
         self.parts += 1;
         let is_within_limits = self.parts <= PARTS_MAX && self.enclosing.len() < LEVELS_MAX;
         let Some(request) = part.request().filter(|_| is_within_limits) else { return self.hidden() };
-        let (read_type, is_reversed) =
-            (request.read_type, request.declared_type.starts_with("core::cmp::Reverse<"));
+        let (read_type, is_reversed) = (request.read_type, is_reverse(request.declared_type));
         let repeated = self.enclosing.iter().position(|of| request.is_derived && of.read_type == read_type);
         self.enclosing.push(Enclosing { read_type, depth: self.depth, is_reversed });
         let collation = match repeated {
@@ -84,7 +83,7 @@ impl Tracer {
         Collation::Reverse(Box::new(collation))
     }
 
-    /// The collation of a type that is also the enclosing one at this position.
+    /// The collation of a recursive occurrence of the type `enclosing[first]`.
     fn recursion(&mut self, first: usize) -> Collation {
         let is_reversed = self.enclosing[first + 1..].iter().any(|of| of.is_reversed);
         let levels = self.depth.checked_sub(self.enclosing[first].depth + 1).filter(|_| !is_reversed);
@@ -201,6 +200,12 @@ impl Tracer {
         let are_atoms = variants.iter().all(|variant| variant.content.is_empty() && variant.names.len() == 1);
         if are_atoms && variants.is_sorted() { Collation::Plain } else { Collation::Enum(variants) }
     }
+}
+
+/// Whether a type is a `Reverse`, or a pointer to one.
+fn is_reverse(type_name: &str) -> bool {
+    let is_pointer = |path: &&str| matches!(crate_and_name(path), Some(("alloc", "Box" | "Rc" | "Arc")));
+    type_name.split('<').find(|path| !is_pointer(path)) == Some("core::cmp::Reverse")
 }
 
 fn member<C>(names: Names, content: C) -> Member<C> {

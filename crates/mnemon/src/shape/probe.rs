@@ -11,7 +11,7 @@ use serde::de::{
     Visitor,
 };
 
-use super::sample::{Sample, SampleStrings, Variant};
+use super::sample::{Choices, Sample, Variant};
 
 pub(super) type Names = &'static [&'static str];
 
@@ -108,10 +108,10 @@ impl de::Error for Stop {
 
 /// The [`Prober`] of `T`.
 pub(super) fn probe<T: DeserializeOwned>(path: &[Step<'_>]) -> Finding {
-    let (finding, texts) = (&Cell::default(), &SampleStrings::default());
+    let (finding, choices) = (&Cell::default(), &Choices::default());
     loop {
-        drop(T::deserialize(Probe { path, declared_type: type_name::<T>(), finding, texts }));
-        if !matches!(finding.get(), Finding::Nothing) || !texts.retry() {
+        drop(T::deserialize(Probe { path, declared_type: type_name::<T>(), finding, choices }));
+        if !matches!(finding.get(), Finding::Nothing) || !choices.retry() {
             return finding.get();
         }
     }
@@ -123,7 +123,7 @@ struct Probe<'p> {
     declared_type: &'static str,
     /// The type may discard an error, so the result does not travel in one.
     finding: &'p Cell<Finding>,
-    texts: &'p SampleStrings,
+    choices: &'p Choices,
 }
 
 impl Probe<'_> {
@@ -281,7 +281,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         match *self.path {
             [] => self.report(Form::Enum(variants), visitor),
             [Step::Discriminant(name)] => {
-                let value = visitor.visit_enum(Variant { name, sample: Sample::new(self.texts) })?;
+                let value = visitor.visit_enum(Variant { name, sample: Sample::new(self.choices) })?;
                 Err(self.report_discriminant(&std::mem::discriminant(&value)))
             }
             _ => visitor.visit_enum(self),
@@ -335,7 +335,7 @@ impl<'de> VariantAccess<'de> for Probe<'_> {
         match self.path {
             [] => self.report(Form::Struct(fields), visitor),
             [Step::OfferFields(names)] => {
-                let samples = Vec::from_iter(names.iter().map(|name| (*name, Sample::new(self.texts))));
+                let samples = Vec::from_iter(names.iter().map(|name| (*name, Sample::new(self.choices))));
                 self.report_offer(visitor.visit_map(MapDeserializer::new(samples.into_iter())))
             }
             _ => visitor.visit_map(self),
@@ -367,6 +367,6 @@ impl<'de> MapAccess<'de> for Elements<'_> {
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
         let Some(left) = self.samples.checked_sub(1) else { return self.probe.descend(seed) };
         self.samples = left;
-        seed.deserialize(Sample::new(self.probe.texts))
+        seed.deserialize(Sample::new(self.probe.choices))
     }
 }

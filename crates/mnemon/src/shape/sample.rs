@@ -38,25 +38,28 @@ const LEVELS_MAX: usize = 8;
 
 /// Builds a struct with samples in the named fields, and defaults in the others.
 pub(crate) fn sample_with_fields<T: DeserializeOwned>(names: &[&str]) -> Option<T> {
-    let texts = SampleStrings::default();
+    let choices = Choices::default();
     loop {
-        match T::deserialize(MapDeserializer::new(names.iter().map(|name| (*name, Sample::new(&texts))))) {
-            Err(_) if texts.retry() => {}
+        match T::deserialize(MapDeserializer::new(names.iter().map(|name| (*name, Sample::new(&choices))))) {
+            Err(_) if choices.retry() => {}
             sample => return sample.ok(),
         }
     }
 }
 
-/// Tracks which of the candidate strings in `TEXTS` to supply each time the type asks for a string.
+/// Tracks which of the candidate strings in `TEXTS` to supply each time the type asks for a string, and which variants.
 #[derive(Default)]
-pub(super) struct SampleStrings {
-    choices: RefCell<Vec<usize>>,
+pub(super) struct Choices {
+    texts: RefCell<Vec<usize>>,
     asked: Cell<usize>,
+    /// Whether an attempt has met a deeply nested enum, whose first variant may contain the enum itself.
+    has_deep_enum: Cell<bool>,
+    tries_last_variants: Cell<bool>,
 }
 
-impl SampleStrings {
+impl Choices {
     fn next(&self) -> &'static str {
-        let mut choices = self.choices.borrow_mut();
+        let mut choices = self.texts.borrow_mut();
         let at = self.asked.replace(self.asked.get() + 1);
         if at == choices.len() {
             choices.push(0);
@@ -64,18 +67,27 @@ impl SampleStrings {
         TEXTS[choices[at]]
     }
 
+    fn variant(&self, variants: &[&'static str], levels_left: usize) -> Option<&'static str> {
+        let is_deep = levels_left <= LEVELS_MAX / 2;
+        self.has_deep_enum.set(self.has_deep_enum.get() || is_deep);
+        if is_deep && self.tries_last_variants.get() { variants.last() } else { variants.first() }.copied()
+    }
+
     /// Selects the next candidate for the last rejected string and resets for another attempt. Returns
     /// `false` if none is left.
     pub(super) fn retry(&self) -> bool {
         let asked = self.asked.replace(0);
-        let mut choices = self.choices.borrow_mut();
+        let mut choices = self.texts.borrow_mut();
         choices.truncate(asked);
         match choices.last_mut() {
             Some(last) if *last + 1 < TEXTS.len() => {
                 *last += 1;
                 true
             }
-            _ => false,
+            _ => {
+                choices.clear();
+                self.has_deep_enum.get() && !self.tries_last_variants.replace(true)
+            }
         }
     }
 }
@@ -83,13 +95,13 @@ impl SampleStrings {
 /// A deserializer that produces a sample of any requested type.
 #[derive(Clone, Copy)]
 pub(super) struct Sample<'t> {
-    texts: &'t SampleStrings,
+    choices: &'t Choices,
     levels: usize,
 }
 
 impl<'t> Sample<'t> {
-    pub(super) fn new(texts: &'t SampleStrings) -> Self {
-        Self { texts, levels: LEVELS_MAX }
+    pub(super) fn new(choices: &'t Choices) -> Self {
+        Self { choices, levels: LEVELS_MAX }
     }
 
     fn within(self) -> Result<Self, Stop> {
@@ -142,14 +154,14 @@ impl<'de> Deserializer<'de> for Sample<'_> {
 
     /// Tries a number first.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        match self.texts.next() {
+        match self.choices.next() {
             text if text == TEXTS[0] => visitor.visit_i64(1),
             text => visitor.visit_str(text),
         }
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        visitor.visit_str(self.texts.next())
+        visitor.visit_str(self.choices.next())
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -208,9 +220,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        // The first variant of a recursive enum may contain the enum itself.
-        let name = if self.levels > LEVELS_MAX / 2 { variants.first() } else { variants.last() };
-        let name = name.copied().ok_or(Stop)?;
+        let name = self.choices.variant(variants, self.levels).ok_or(Stop)?;
         visitor.visit_enum(Variant { name, sample: self.within()? })
     }
 }

@@ -107,6 +107,7 @@ row! { r;
     PAYMENT: Payment = payment(r),
     RESULT: Result<i64, String> = maybe(r, int).ok_or_else(|| text(r)),
     REVERSED: Reverse<String> = Reverse(text(r)),
+    BOXED_REVERSED: Box<Reverse<i64>> = Box::new(Reverse(int(r))),
     LIST: Vec<Level> = several(r, level),
     SET: BTreeSet<Duration> = several(r, duration),
     MAP: BTreeMap<Level, i64> = several(r, |r| (level(r), int(r))),
