@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use mnemon::otp::ExitReason;
@@ -24,7 +25,7 @@ use crate::wire::Response;
 
 /// How long the first message of a batch may wait for the others.
 const MAX_DELAY: Duration = Duration::from_millis(100);
-/// After this many attempts a transaction blocks the writers that it conflicts with, so a slow handler needs time for all.
+/// The sixth attempt of a transaction blocks the writers that it conflicts with.
 const ATTEMPTS_TO_WIN: u32 = 6;
 
 pub(crate) enum Job {
@@ -69,14 +70,33 @@ impl Batch<'_> {
     pub(crate) async fn commit(&self) -> Result<Outcome, mnemon::Error> {
         let service = &self.host.service;
         let has_calls = self.jobs.iter().any(|job| matches!(job, Job::Call(_)));
-        let deadline = if has_calls { Deadline::start(service).await? } else { None };
-        let mut options = TransactionOptions::default();
-        let retry_time = service.settings.handler_timeout.saturating_mul(ATTEMPTS_TO_WIN);
-        options.deadline_ms = options.deadline_ms.max(retry_time.as_millis().try_into().unwrap_or(u64::MAX));
-        service
-            .node
-            .transaction_with(options, |transaction| self.attempt(transaction, deadline.as_ref()))
-            .await
+        let deadline = match if has_calls { Deadline::start(service, self.key).await } else { Ok(None) } {
+            // No call has run, so their outcome is known.
+            Err(error) if error.is_outcome_unknown() => {
+                return Ok(Outcome {
+                    stop: Some(Response::Refused(error.to_string())),
+                    ..Outcome::default()
+                });
+            }
+            started => started?,
+        };
+        let attempts = AtomicU32::new(0);
+        let attempt = |transaction| {
+            attempts.fetch_add(1, Relaxed);
+            self.attempt(transaction, deadline.as_ref())
+        };
+        match service.node.transaction(attempt).await {
+            // The handlers are too slow for the default retry time.
+            Err(mnemon::Error::Aborted(_)) if attempts.load(Relaxed) < ATTEMPTS_TO_WIN => {
+                let retry_time = service.settings.handler_timeout.saturating_mul(ATTEMPTS_TO_WIN);
+                let deadline_ms = retry_time.as_millis().try_into().unwrap_or(u64::MAX);
+                service
+                    .node
+                    .transaction_with(TransactionOptions { deadline_ms, read_only: false }, attempt)
+                    .await
+            }
+            result => result,
+        }
     }
 
     async fn attempt(

@@ -69,7 +69,8 @@ pub(crate) async fn call(
         };
         (Request { key: key.clone(), message: message.clone(), origin, sent_ms: service.now_ms() }, ticket)
     };
-    // A try that may have taken effect is repeated unchanged. Others release their ticket, which holds later replies.
+    // A try that may have taken effect is repeated unchanged. Any other releases its ticket, so that the replies to later
+    // calls can be discarded.
     let mut in_doubt = None;
     let servers = || service.name.clone();
     let (mut tried, mut pause) = (Vec::<String>::new(), FIRST_PAUSE);

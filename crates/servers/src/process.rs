@@ -62,18 +62,20 @@ async fn round(host: &Arc<Host>, key: &Term, work: Work) -> Option<ExitReason> {
                 jobs.drain(..size).for_each(|job| job.respond(Some(Response::Unknown(error.to_string()))));
                 stop = Some(Response::Refused(error.to_string()));
             }
-            // Only a timer may need the unavailable table, and a timer must not hold up other messages.
-            Fault::Unavailable(_) if jobs.range(..size).any(Job::is_timer) => {
-                jobs.retain(|job| !job.is_timer())
-            }
-            // The commit was refused as a whole, by a unique index or for lasting conflicts. Find the message that caused it.
+            // The commit was refused as a whole, for example by a unique index. Find the message that caused it.
             Fault::Failed(_) if size > 1 => size = 1,
-            Fault::Failed(cause) if !was_rejected => rejection = Some(cause),
-            Fault::Stuck(cause) => {
-                host.report_stuck(&cause);
-                stop = Some(Response::Refused(cause));
+            Fault::Failed(cause) if !was_rejected && !error.is_retryable() => rejection = Some(cause),
+            fault => {
+                if !matches!(fault, Fault::Unavailable(_)) {
+                    host.report_stuck(&fault.to_string());
+                }
+                // The obstacle may concern only a timer, which must not delay other messages.
+                if jobs.range(..size).any(Job::is_timer) {
+                    jobs.retain(|job| !job.is_timer());
+                } else {
+                    stop = Some(Response::Refused(fault.to_string()));
+                }
             }
-            _ => stop = Some(Response::Refused(error.to_string())),
         }
     }
     // The scheduler offers the remaining stored messages again.

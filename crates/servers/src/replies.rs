@@ -3,7 +3,7 @@
 //! Calls with an idempotency key have one row each. Other calls share one row per key and calling session. Each of these
 //! names the oldest call to its key that the session still waits for, so the row holds only the replies in flight.
 //!
-//! A row that has expired cannot be told from one that never existed, and a pause or a split can delay a commit for any
+//! An expired row is indistinguishable from one that never existed, and a pause or a split can delay a commit for any
 //! time. A transaction that finds no row therefore also reads a [`Deadline`].
 
 use std::collections::hash_map::{Entry, HashMap};
@@ -13,6 +13,7 @@ use std::time::Duration;
 use mnemon::{Record, Term, Transaction};
 use serde::{Deserialize, Serialize};
 
+use crate::routing;
 use crate::service::Service;
 use crate::wire::{Origin, Request};
 
@@ -36,43 +37,49 @@ impl Replies {
     }
 }
 
-/// How long any reply is kept at least.
+/// The minimum time for which a reply is stored.
 fn shortest_lifetime(service: &Service) -> Duration {
     service.settings.retention.min(CALL_LIFETIME)
 }
 
 /// An empty row that expires before any reply that is recorded from now on. A transaction that has read it cannot commit
-/// after that. All nodes share the same few rows.
+/// after that. All nodes share the same rows.
 pub(crate) struct Deadline(RepliesId);
 
 impl Deadline {
-    /// Stores the row, unless that has been done. Returns `None` if replies are not kept.
-    pub(crate) async fn start(service: &Service) -> Result<Option<Self>, mnemon::Error> {
+    /// The keys are spread over this many rows, because a transaction that keeps conflicting locks all that it reads.
+    const ROWS: u64 = 64;
+
+    /// Stores the rows, unless that has been done. Returns `None` if replies are not kept.
+    pub(crate) async fn start(service: &Service, key: &Term) -> Result<Option<Self>, mnemon::Error> {
         let lifetime = shortest_lifetime(service);
         let Some(step_ms) = u64::try_from(lifetime.as_millis() / 4).ok().filter(|step| *step > 0) else {
             return Ok(None);
         };
         let at_ms = service.ms_after(lifetime / 2).next_multiple_of(step_ms);
-        let id = (Term::nil(), false, format!("until {at_ms}"));
+        let id = |row: u64| (Term::nil(), false, format!("until {at_ms}, {row}"));
+        let own = id(routing::hash(key) % Self::ROWS);
         if service.stored_deadline_ms.load(Relaxed) != at_ms {
-            let (replies, row) = (&service.tables.replies, &Replies::empty(id.clone()));
+            let (replies, own) = (&service.tables.replies, &own);
             let store = |transaction: Transaction| async move {
-                if transaction.get(replies, &row.id).await?.is_some() {
-                    return Ok(());
+                if transaction.get(replies, own).await?.is_none() {
+                    for row in 0..Self::ROWS {
+                        let ttl = Duration::from_millis(at_ms.saturating_sub(service.now_ms()).max(1));
+                        transaction.write_with_ttl(replies, &Replies::empty(id(row)), ttl).await?;
+                    }
                 }
-                let ttl = Duration::from_millis(at_ms.saturating_sub(service.now_ms()).max(1));
-                transaction.write_with_ttl(replies, row, ttl).await
+                Ok::<_, mnemon::Error>(())
             };
             service.node.transaction(store).await?;
             service.stored_deadline_ms.store(at_ms, Relaxed);
         }
-        Ok(Some(Self(id)))
+        Ok(Some(Self(own)))
     }
 
     async fn has_passed(&self, service: &Service, transaction: &Transaction) -> Result<bool, mnemon::Error> {
         let has_passed = transaction.get(&service.tables.replies, &self.0).await?.is_none();
         if has_passed {
-            // The table may have been cleared, so the row must be stored again.
+            // The table may have been cleared, so the rows must be stored again.
             service.stored_deadline_ms.store(0, Relaxed);
         }
         Ok(has_passed)

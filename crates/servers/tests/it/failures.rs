@@ -146,7 +146,7 @@ async fn a_timer_whose_table_is_unavailable_can_be_cancelled() {
 async fn a_slow_handler_wins_against_frequent_writers() {
     let (program, clock) = Program::alone(|builder| builder).await;
     program.send("a", [Contend, Append(1)]).await;
-    for run in 1..10 {
+    for run in 1..12 {
         until("it has read", async || program.world.waiting.load(SeqCst) == run as usize).await;
         let seat = Seat { holder: 0, seat: run };
         let write = program.node.transaction(async |tx| tx.write(&program.seats, &seat).await);
