@@ -79,3 +79,33 @@ async fn a_value_with_one_form_uses_the_index() {
     let find = orders.find().filter(Order::REFERENCE.eq(Reference::Universal { at: DateTime::UNIX_EPOCH }));
     assert_eq!(find.explain().unwrap().access, Access::Index("reference".into()));
 }
+
+#[tokio::test]
+async fn a_remote_definition_gives_a_tagged_key_its_identity() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type", content = "value")]
+    enum Label {
+        Price(Decimal),
+        Version(String),
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(remote = "Label")]
+    enum StoredLabel {
+        Price(Decimal),
+        Version(String),
+    }
+    #[derive(Record, Debug, Serialize, Deserialize)]
+    struct Shelf {
+        #[serde(with = "StoredLabel")]
+        label: Label,
+    }
+    let node = crate::node().await;
+    let (shelves, price) =
+        (node.define("shelves").await.unwrap(), |text: &str| Label::Price(text.parse().unwrap()));
+    for label in ["1.5", "1.50"].into_iter().flat_map(|text| [price(text), Label::Version(text.into())]) {
+        shelves.write(&Shelf { label }).await.unwrap();
+    }
+    assert_eq!(shelves.count().await.unwrap(), 3);
+    let found = shelves.get(&price("1.500")).await.unwrap().unwrap();
+    assert_eq!(format!("{:?}", found.label), "Price(1.50)");
+}
