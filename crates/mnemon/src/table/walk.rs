@@ -93,7 +93,7 @@ impl<T> Table<T> {
         // A range also allows for a start that the key's `#[serde(with)]` rounds.
         let may_round = form.is_some() && self.table.kind() == crate::Kind::OrderedSet;
         let key = if may_round || stale_key_order(self).is_some() {
-            let search = Box::pin(self.search_for_step(direction, start, form, within)).await?;
+            let search = Box::pin(search_for_step(self, direction, start, form, within)).await?;
             let found = Box::pin(search.run(&self.table, within)).await?;
             found.first().and_then(|object| object.record().key()).map(TermRef::to_term).transpose()?
         } else {
@@ -102,30 +102,30 @@ impl<T> Table<T> {
         };
         key.map(|key| self.keys().decode(&key)).transpose()
     }
+}
 
-    /// A table with a stale order may have equal keys in different forms, such as 1.5 and 1.50. A step from one of its
-    /// records therefore includes the equal keys that sort after it.
-    async fn search_for_step(
-        &self,
-        direction: Direction,
-        start: Option<Term>,
-        form: Option<StoredForm>,
-        within: Option<&Transaction>,
-    ) -> Result<Search<'static>, Error> {
-        if let Some((comparison, start)) = stale_key_order(self).zip(start.clone())
-            && let (key, Ordering::Equal) =
-                form.and_then(|form| form.round(start.view())).unwrap_or((start, Ordering::Equal))
-            && has_key(&self.table, &key, within).await?
-        {
-            let range = direction.one_key_from(Bound::Included(key.clone()));
-            return Search::sorted_range(self, range, comparison, Some(key));
-        }
-        Search::range_in_form(
-            self,
-            direction.one_key_from(start.map_or(Bound::Unbounded, Bound::Excluded)),
-            form,
-        )
+/// A table with a stale order may have equal keys in different forms, such as 1.5 and 1.50. A step from one of its
+/// records therefore includes the equal keys that sort after it.
+async fn search_for_step<T>(
+    table: &Table<T>,
+    direction: Direction,
+    start: Option<Term>,
+    form: Option<StoredForm>,
+    within: Option<&Transaction>,
+) -> Result<Search<'static>, Error> {
+    if let Some((comparison, start)) = stale_key_order(table).zip(start.clone())
+        && let (key, Ordering::Equal) =
+            form.and_then(|form| form.round(start.view())).unwrap_or((start, Ordering::Equal))
+        && has_key(&table.table, &key, within).await?
+    {
+        let range = direction.one_key_from(Bound::Included(key.clone()));
+        return Search::sorted_range(table, range, comparison, Some(key));
     }
+    Search::range_in_form(
+        table,
+        direction.one_key_from(start.map_or(Bound::Unbounded, Bound::Excluded)),
+        form,
+    )
 }
 
 async fn has_key(
