@@ -339,6 +339,10 @@ impl Cluster {
             self.status.controller.record_clean_stop().await;
         }
         if self.status.controller.services.forwarded.is_closed() {
+            // A group may have lost its third voter while this node's clients were finishing.
+            if *self.status.state.borrow() == State::In {
+                self.status.controller.give_up_votes().await;
+            }
             self.status.controller.announce_disconnection().await;
         }
         self.tasks.stop().await;

@@ -104,8 +104,15 @@ impl GroupController {
         let request = |copy: GroupCopy| {
             let other = copy.member.status().borrow().other_voter(copy.member.membership().member)?;
             let (group, node) = (copy.links.group(), copy.links.numbers().node_of(other)?);
-            (group != MAIN && self.peers.can_reach(node)).then(|| {
-                self.peers.links().call(node, encode(&Request::DemoteSender { group }), HAND_OVER_WITHIN)
+            (group != MAIN && self.peers.can_reach(node)).then_some(async move {
+                // Only the leader can demote a voter.
+                if !self.peers.stopping.has(node) {
+                    hand_over(&copy).await;
+                }
+                self.peers
+                    .links()
+                    .call(node, encode(&Request::DemoteSender { group }), HAND_OVER_WITHIN)
+                    .await
             })
         };
         join_all(Vec::from_iter(self.copies.all().into_iter().filter_map(request))).await;
