@@ -105,7 +105,7 @@ impl GroupController {
             let other = copy.member.status().borrow().other_voter(copy.member.membership().member)?;
             let (group, node) = (copy.links.group(), copy.links.numbers().node_of(other)?);
             (group != MAIN && self.peers.can_reach(node)).then_some(async move {
-                // Only the leader can demote a voter.
+                // The other voter must be the leader to demote this node.
                 if !self.peers.stopping.has(node) {
                     hand_over(&copy).await;
                 }
