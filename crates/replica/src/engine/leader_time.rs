@@ -2,13 +2,13 @@
 //!
 //! The first messages that a replica receives can be seconds old, because links queue messages for a node that
 //! is down. The store would take 10 s to correct the resulting lag, and would shorten every TTL meanwhile. A
-//! starting replica therefore adopts each later time immediately, until it has received the backlog.
+//! starting replica therefore adopts each later time immediately, for long enough to receive the backlog.
 
 use mnemon_store::Clock as _;
 
 use super::Engine;
 
-/// Maximum duration of the catch-up phase. The phase ends earlier when the leader replies to a read request.
+/// The duration of a follower's catch-up phase.
 const CATCH_UP_MS: u64 = 10_000;
 
 /// How far the store's time has been initialized.
@@ -45,17 +45,15 @@ impl Engine {
         }
     }
 
-    /// Ends the clock's catch-up phase. A follower calls this on the reply to a read, which arrives after the
-    /// leader's backlog of messages. A new leader may never have received a current time, so it adopts its
-    /// own clock's time if that is later.
+    /// Ends the catch-up phase of a new leader. It may never have received a current time, so it adopts its own clock's
+    /// time if that is later.
     pub(super) fn confirm_time(&mut self) {
-        let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.context.clock) else {
-            return;
-        };
-        if self.member.is_leader() {
+        if let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.context.clock)
+            && self.member.is_leader()
+        {
             clock.lead();
             self.context.shared.store.time().resume(clock.now_ms());
+            self.leader_time = LeaderTime::Known;
         }
-        self.leader_time = LeaderTime::Known;
     }
 }
