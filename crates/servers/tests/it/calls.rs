@@ -83,7 +83,7 @@ async fn stored_replies(program: &Program) -> usize {
     table.find().all().await.expect("it can be read").iter().map(count).sum()
 }
 
-/// Meanwhile another node could have handled the call, and its reply could have expired.
+/// A late commit could repeat a call that another node has handled, once that reply has expired.
 #[tokio::test(start_paused = true)]
 async fn an_attempt_that_outlasts_the_retention_does_not_commit() {
     let (program, clock) = Program::alone(|builder| builder.retention(Duration::from_mins(1))).await;

@@ -43,9 +43,9 @@ pub(crate) enum Step {
     Panic,
     /// Waits until the world's gate is open.
     Wait,
-    /// Reads a seat, and waits for a permit of its own from the gate.
+    /// Reads a seat, and then waits for one permit from the gate and consumes it.
     Contend,
-    /// Waits for a table in vain.
+    /// Waits two seconds, and then fails because a table is unavailable.
     Unavailable,
 }
 

@@ -12,7 +12,7 @@ use super::{Collation, Member, address, decimal, time};
 use crate::key::{self, END, Keying, NONE, SOME};
 use crate::{MapRef, TermRef};
 
-/// A collation, together with those that enclose it.
+/// Encodes terms with one collation. It links to the enclosing collations, to which recursive types refer.
 #[derive(Clone, Copy)]
 pub(super) struct Encoder<'c> {
     collation: &'c Collation,
