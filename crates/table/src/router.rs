@@ -125,6 +125,10 @@ impl Router {
         self.cluster.get().is_some()
     }
 
+    fn has_stopped(&self) -> bool {
+        self.is_connected() && self.transport().is_none()
+    }
+
     /// Whether this node has a replica of a group, but does not lead it.
     #[must_use]
     pub fn follows(&self, group: u32) -> bool {
@@ -309,6 +313,7 @@ impl Router {
         part.next = match outcome {
             Outcome::Rejected(Rejected::Locked) if call.is_outdated() => Next::Finish,
             _ if matches!(location, Location::Outdated) => Next::Split,
+            Outcome::Rejected(Rejected::NoReplica) if self.has_stopped() => Next::Finish,
             Outcome::Unknown if call.only_reads() => Next::Retry,
             Outcome::Done | Outcome::Unknown => Next::Finish,
             // Waiting for the move to end does not help, but the replica may have applied it before this node.
@@ -405,7 +410,8 @@ impl Router {
             if !outcome.allows_failover(call.only_reads()) {
                 return reply;
             }
-            if rejection.is_none() || outcome != Outcome::Rejected(Rejected::Unavailable) {
+            if rejection.as_ref().is_none_or(|earlier| outcome.relevance() >= C::outcome(earlier).relevance())
+            {
                 rejection = Some(reply);
             }
         }

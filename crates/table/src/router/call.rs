@@ -80,13 +80,13 @@ pub enum Rejected {
     Loading,
     /// The replica cannot reach a quorum.
     NoQuorum,
-    /// The node has no replica.
+    /// The node has no replica, or has closed it, as it does when its group moves to other nodes.
     NoReplica,
     /// The table does not exist on that node.
     NoTable,
     /// The caller had an outdated schema, and now has the current one.
     StaleSchema,
-    /// This replica will never run the call, because it is closed or damaged, or lacks the call's session.
+    /// This replica will never run the call, because it is damaged or lacks the call's session.
     Unavailable,
     /// The table does not support the call. This is final unless the table has moved, or was partitioned, after
     /// the caller had looked it up.
@@ -102,11 +102,9 @@ impl Outcome {
             TableError::Transforming(_) | TableError::Store(StoreError::DiscBusy(_)) => Rejected::Locked,
             TableError::Loading { .. } => Rejected::Loading,
             TableError::NoQuorum(_) => Rejected::NoQuorum,
-            TableError::NoCopy { .. } => Rejected::NoReplica,
+            TableError::NoCopy { .. } | TableError::Store(StoreError::Closed) => Rejected::NoReplica,
             TableError::NoTable(_) => Rejected::NoTable,
-            TableError::Damaged { .. }
-            | TableError::NotLoaded { .. }
-            | TableError::Store(StoreError::Closed) => Rejected::Unavailable,
+            TableError::Damaged { .. } | TableError::NotLoaded { .. } => Rejected::Unavailable,
             TableError::Unsupported { .. } => Rejected::Unsupported,
             _ => return Self::Done,
         })
@@ -116,6 +114,15 @@ impl Outcome {
     #[must_use]
     pub fn is_final(self, only_reads: bool) -> bool {
         self == Self::Done || self == Self::Unknown && !only_reads
+    }
+
+    /// Ranks the replies of several replicas. The highest says most about their group, and is the one to report.
+    pub(super) fn relevance(self) -> u8 {
+        match self {
+            Self::Rejected(Rejected::Unavailable) => 0,
+            Self::Rejected(Rejected::NoReplica) => 1,
+            _ => 2,
+        }
     }
 
     /// Whether another replica should be tried at once.

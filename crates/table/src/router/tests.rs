@@ -120,6 +120,19 @@ async fn a_rejected_part_is_retried_without_repeating_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_is_retried_when_the_replicas_that_it_has_reached_close() {
+    let closed = Outcome::of(&StoreError::Closed.into());
+    let call = scripted(false, &[closed, closed, Outcome::Done]);
+    assert_eq!(route(vec![vec![call]]).await, [(Outcome::Done, vec![1, 2, 1])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_replica_does_not_hide_that_its_group_has_no_quorum() {
+    let outcomes = [NO_QUORUM, Outcome::of(&StoreError::Closed.into())].repeat(100);
+    assert_eq!(route(vec![vec![scripted(false, &outcomes)]]).await[0].0, NO_QUORUM);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_is_split_again_only_if_nothing_was_applied() {
     let layouts = |only_reads| {
         let first = vec![scripted(only_reads, &[Outcome::Done]), scripted(only_reads, &[])];
