@@ -23,7 +23,7 @@ impl<const TTL_S: u64> Departures<TTL_S> {
         all.insert(node, Instant::now());
     }
 
-    /// Call when the node has stopped or restarted.
+    /// Call when the node has stopped or restarted, or has withdrawn its announcement.
     pub(crate) fn remove(&self, node: NodeId) {
         self.0.lock().remove(&node);
     }

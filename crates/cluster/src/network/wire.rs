@@ -102,6 +102,8 @@ pub(crate) enum Request {
     SentinelReport,
     /// The sender is about to close its connections. Older versions reject this.
     Disconnecting,
+    /// The sender withdraws its `Leaving`. Older versions reject this.
+    Staying,
 }
 
 impl Request {

@@ -79,15 +79,6 @@ impl Handler for Dispatcher {
                     cluster.controller.leavers.leaving.remove(from.node);
                     receive_address(peers, &from, address)
                 }
-                Some(
-                    news @ (Request::Overloaded
-                    | Request::Leaving
-                    | Request::LeaveStarted
-                    | Request::Stopping
-                    | Request::Closing
-                    | Request::Disconnecting
-                    | Request::Stalled),
-                ) => receive_announcement(&cluster.controller, &from, &news).await,
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(copies, group).await),
                 Some(Request::ClientPort) => {
                     Reply::ClientPort(services.clients().and_then(|server| server.cluster_port()))
@@ -117,7 +108,7 @@ impl Handler for Dispatcher {
                         handle_group_request(&main.member, catalog, copy, request, &from).await
                     }
                     Some(None) => Reply::NoCopy,
-                    None => unknown(),
+                    None => receive_announcement(&cluster.controller, &from, &request).await,
                 },
                 None => unknown(),
             })
@@ -189,6 +180,7 @@ async fn receive_announcement(controller: &GroupController, from: &Peer, news: &
             services.publish_leaving(&from.name);
         }
         Request::LeaveStarted => services.publish_leaving(&from.name),
+        Request::Staying => leavers.leaving.remove(from.node),
         Request::Stopping => peers.stopping.add(from.node),
         Request::Closing => {
             peers.closing.add(from.node);
