@@ -310,12 +310,15 @@ impl Engine {
                 {
                     return self.member.answer_read(*message);
                 }
+                let is_read_reply = message.get_msg_type() == MessageType::MsgReadIndexResp;
                 self.member.step(*message);
-                if is_word && from == self.member.leader().1 {
-                    self.heard = self.ticks;
-                    // The group has a quorum under another leader, so the recovery no longer applies.
-                    self.unlogged_recovery = None;
+                if (is_word || is_read_reply) && from == self.member.leader().1 {
                     self.follow_time(time_ms);
+                    if is_word {
+                        self.heard = self.ticks;
+                        // The group has a quorum under another leader, so the recovery no longer applies.
+                        self.unlogged_recovery = None;
+                    }
                 }
             }
         }
@@ -505,6 +508,11 @@ impl Engine {
     #[cfg(test)]
     pub(crate) fn propose_for_test(&self, body: Vec<u8>) -> Option<tokio::sync::oneshot::Receiver<Answer>> {
         self.context.shared.proposals.lock().add(self.context.shared.applied(), body, self.now_ms())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_clock_for_test(&mut self, clock: GroupClock) {
+        self.context.clock = Some(Arc::new(clock));
     }
 
     /// Whether this replica has no pending proposals.

@@ -2,7 +2,8 @@
 //!
 //! The first messages that a replica receives can be seconds old, because links queue messages for a node that
 //! is down. The store would take 10 s to correct the resulting lag, and would shorten every TTL meanwhile. A
-//! starting replica therefore adopts each later time immediately, for long enough to receive the backlog.
+//! starting replica therefore adopts each later time immediately, for long enough to receive the backlog. The reply
+//! to a read can overtake that backlog, so the time is current once the replica has passed its first read barrier.
 
 use mnemon_store::Clock as _;
 

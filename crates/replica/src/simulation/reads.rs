@@ -1,4 +1,4 @@
-//! The disk operations that reads and heartbeats cause.
+//! The side effects of reads and heartbeats.
 
 use std::task::{Context, Poll, Waker};
 
@@ -6,6 +6,7 @@ use mnemon_store::Replica as _;
 use mnemon_testkit::Seed;
 
 use super::Storm;
+use crate::clock::GroupClock;
 
 #[test]
 fn reads_and_heartbeats_do_not_touch_the_disk() {
@@ -21,4 +22,21 @@ fn reads_and_heartbeats_do_not_touch_the_disk() {
         assert_eq!(polled, Poll::Ready(Ok(())));
     }
     assert_eq!(steps(&storm), before);
+}
+
+#[test]
+fn a_starting_follower_has_the_leaders_time_after_its_first_read() {
+    const NOW_MS: u64 = 900_000;
+    let seed = Seed::of("a_starting_follower_has_the_leaders_time_after_its_first_read");
+    let mut storm = Storm::new(3, seed.random(0));
+    let [leader, follower, other] = storm.cast();
+    for (at, time_ms) in [(follower, 0), (leader, NOW_MS)] {
+        storm.nodes[at].running.as_mut().unwrap().engine.set_clock_for_test(GroupClock::new(move || time_ms));
+    }
+    let replica = storm.nodes[follower].running.as_ref().unwrap().raft_replica.clone();
+    let read = replica.read();
+    // Nobody ticks, so the follower receives no heartbeat.
+    storm.pass(1, &[], &[(leader, follower), (leader, other)]);
+    assert_eq!(std::pin::pin!(read).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())));
+    assert!(replica.store().now_ms() >= NOW_MS);
 }
