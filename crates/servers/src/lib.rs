@@ -43,6 +43,7 @@
 //!
 //! A call goes to the node that owns its key (`client`, `routing`), and waits in memory for the key's process (`host`).
 //! A sent message or a timer is a row of the inbox (`inbox`), whose key's owner notices when it is due (`scheduler`).
+//! If the owner does not handle it, another node does (`takeover`).
 //! The process (`process`) handles the waiting messages in one transaction (`batch`), which deletes the rows that it has
 //! consumed and records the replies (`replies`). It keeps nothing between transactions, so a second process for the same
 //! key can only cause conflicts. Ownership therefore affects speed, but never the result.
@@ -64,6 +65,7 @@ mod scheduler;
 mod server;
 mod servers;
 mod service;
+mod takeover;
 mod tree;
 mod wire;
 

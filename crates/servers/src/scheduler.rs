@@ -3,7 +3,6 @@
 //! A subscription reports new entries, and the index on the due time finds the others. Entries that are not due cost
 //! nothing. While any are due, they are all offered again every second, so no other part has to retry.
 
-use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +14,13 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::host::Host;
-use crate::inbox::{Entry, EntryId};
+use crate::inbox::Entry;
+use crate::takeover::Takeover;
 use crate::{routing, tree};
 
 /// How often the clock and the list of nodes are checked. The clock of a test can jump.
 const TICK: Duration = Duration::from_millis(50);
 const RECHECK_AFTER: Duration = Duration::from_secs(1);
-/// How long another node's entry may stay due before this node tries it. That node may lack a quorum, run older code, or
-/// see other owners.
-const TAKE_OVER_AFTER: Duration = Duration::from_secs(3);
-/// The number of other nodes' entries that are watched at a time.
-const MAX_WATCHED: usize = 4_096;
 /// The number of keys or effects that one scheduler keeps busy.
 const MAX_RUNNING: usize = 512;
 
@@ -41,8 +36,7 @@ struct Scheduler {
     next_due_ms: u64,
     /// When all due entries are offered again.
     recheck_at: Option<Instant>,
-    /// When each due entry of another node was first seen.
-    watched: HashMap<EntryId, Instant>,
+    takeover: Takeover,
 }
 
 pub(crate) async fn run(host: Arc<Host>, table: Table<Entry>, due_ms: RangeInclusive<u64>) -> ExitReason {
@@ -54,9 +48,9 @@ pub(crate) async fn run(host: Arc<Host>, table: Table<Entry>, due_ms: RangeInclu
         }
     };
     let permits = Arc::new(Semaphore::new(MAX_RUNNING));
-    let (nodes, watched, recheck_at) = (Vec::new(), HashMap::new(), Some(Instant::now()));
+    let (nodes, takeover, recheck_at) = (Vec::new(), Takeover::default(), Some(Instant::now()));
     let mut scheduler =
-        Scheduler { host, table, due_ms, permits, nodes, next_due_ms: u64::MAX, recheck_at, watched };
+        Scheduler { host, table, due_ms, permits, nodes, next_due_ms: u64::MAX, recheck_at, takeover };
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -128,21 +122,20 @@ impl Scheduler {
             self.table.find().filter(range).order_by(Entry::DUE_MS).skip_unreadable()
         };
         let (mut due, later) = (between(from_ms, now_ms).stream(), between(now_ms + 1, u64::MAX));
-        let mut before = if from_ms == 0 { std::mem::take(&mut self.watched) } else { HashMap::new() };
+        if from_ms == 0 {
+            self.takeover.begin_full_pass();
+        }
         let (began, mut count) = (Instant::now(), 0_usize);
         while let Some(entry) = due.try_next().await? {
             count += 1;
             if count.is_multiple_of(MAX_RUNNING) {
                 self.update_nodes();
             }
-            let since = before.remove(&entry.id).unwrap_or(began);
-            if self.owns(&entry) || began - since >= TAKE_OVER_AFTER {
+            if self.owns(&entry) || self.takeover.is_overdue(&entry.id, began) {
                 self.start(entry).await;
-            } else if self.watched.len() + before.len() < MAX_WATCHED {
-                // Entries that are already watched keep their places, so that each entry gets its turn.
-                self.watched.insert(entry.id, since);
             }
         }
+        self.takeover.end_pass();
         self.next_due_ms = later.first().await?.map_or(u64::MAX, |entry| entry.due_ms);
         Ok(count > 0)
     }

@@ -1,0 +1,67 @@
+//! Finds the entries of other nodes that stay due. Their owner may lack a quorum, run older code, or see other owners.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::inbox::EntryId;
+
+/// How long another node's entry may stay due before this node tries it.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(3);
+/// The number of entries that are watched at a time.
+const MAX_WATCHED: usize = 4_096;
+
+/// When each watched entry was first seen to be due.
+#[derive(Default)]
+pub(crate) struct Takeover {
+    seen: HashMap<EntryId, Instant>,
+    /// The entries that the current pass has not reached. They keep their places, so that each entry gets its turn.
+    awaited: HashMap<EntryId, Instant>,
+}
+
+impl Takeover {
+    /// Starts a pass over all due entries. Those that it does not report are forgotten.
+    pub(crate) fn begin_full_pass(&mut self) {
+        self.awaited.extend(self.seen.drain());
+    }
+
+    /// Reports a due entry of another node, and returns whether this node should try it now.
+    pub(crate) fn is_overdue(&mut self, id: &EntryId, now: Instant) -> bool {
+        let since = self.awaited.remove(id).unwrap_or(now);
+        let is_overdue = now - since >= TAKE_OVER_AFTER;
+        if !is_overdue && self.seen.len() + self.awaited.len() < MAX_WATCHED {
+            self.seen.insert(id.clone(), since);
+        }
+        is_overdue
+    }
+
+    pub(crate) fn end_pass(&mut self) {
+        self.awaited = HashMap::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use mnemon::Term;
+
+    use super::*;
+
+    #[test]
+    fn every_entry_is_tried_even_if_more_stay_due_than_can_be_watched() {
+        let entries =
+            Vec::from_iter((0..3 * MAX_WATCHED).map(|n| EntryId::timer(Term::from("key"), &n.to_string())));
+        let (mut takeover, mut tried, start) = (Takeover::default(), HashSet::new(), Instant::now());
+        for second in 0..15 {
+            let now = start + Duration::from_secs(second);
+            takeover.begin_full_pass();
+            tried.extend(entries.iter().filter(|id| takeover.is_overdue(id, now)));
+            takeover.end_pass();
+            assert!(takeover.seen.len() <= MAX_WATCHED);
+            assert_eq!(tried.is_empty(), now - start < TAKE_OVER_AFTER);
+        }
+        assert_eq!(tried.len(), entries.len());
+    }
+}
