@@ -3,6 +3,7 @@
 //! `mnemon_table` implements isolation and atomicity. This module adds the Rust types.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_table::query::{Pattern, Query};
@@ -371,6 +372,30 @@ impl Transaction {
         E: From<Error>,
     {
         self.0.nested(|inner| body(Self(inner))).await
+    }
+
+    /// Returns this attempt's value of type `T`, which the first call creates. A library that is passed the transaction
+    /// can use it to remember what it has done. A retry starts with a new value, but a failed
+    /// [nested](Self::nested) transaction does not restore it. The value must not contain the transaction, because
+    /// neither would be freed.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), mnemon::Error> {
+    /// # use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+    /// # let node = mnemon::Node::builder().start().await?;
+    /// #[derive(Default)]
+    /// struct Lines(AtomicU32);
+    ///
+    /// let next_line = |tx: &mnemon::Transaction| tx.extension::<Lines>().0.fetch_add(1, Relaxed);
+    /// for _ in 0..2 {
+    ///     let lines = node.transaction(async |tx| Ok::<_, mnemon::Error>([next_line(&tx), next_line(&tx)]));
+    ///     assert_eq!(lines.await?, [0, 1]);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn extension<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.0.extension()
     }
 }
 

@@ -69,6 +69,17 @@ impl Transaction {
         Self(shared)
     }
 
+    /// Returns this attempt's value of type `T`, which the first call creates.
+    #[must_use]
+    pub fn extension<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let extensions = &mut self.0.attempt.lock().extensions;
+        extensions.iter().find_map(|value| value.clone().downcast().ok()).unwrap_or_else(|| {
+            let value = Arc::<T>::default();
+            extensions.push(value.clone());
+            value
+        })
+    }
+
     /// Gives the commit of this attempt an ID. Call it after the attempt's last operation. The attempt conflicts if
     /// its tables are not in the ID's groups.
     pub fn set_commit_id(&self, id: cross_group::CommitId) {

@@ -2,8 +2,10 @@
 //!
 //! `consistent` explains how its reads stay consistent.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use mnemon_store::collection::{Bag, CollectionType as _};
 use mnemon_store::{
@@ -95,6 +97,8 @@ pub(crate) struct Attempt {
     /// Set if the attempt runs on another node or in a partition. It then has no read set or writes here.
     pub(super) remote: Option<Box<RemoteAttempt>>,
     pub(super) commit_id: Option<Box<CommitId>>,
+    /// The values of [`Transaction::extension`](super::Transaction::extension), one for each type.
+    pub(super) extensions: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Attempt {
