@@ -19,7 +19,7 @@ use crate::behaviour::{Fault, guarded};
 use crate::context::Turn;
 use crate::dead_letters::record_failure;
 use crate::host::{Call, Host};
-use crate::inbox::{self, Entry, EntryId, Sender};
+use crate::inbox::{self, Entry, EntryId, Lengths};
 use crate::replies::{Deadline, Ledger, Seen};
 use crate::wire::Response;
 
@@ -117,11 +117,7 @@ impl Batch<'_> {
                 return Ok(Outcome { mailbox, ..Outcome::default() });
             }
         }
-        let mut attempt = Attempt {
-            batch: self,
-            sender: Arc::new(Sender::new(transaction.clone())),
-            outcome: Outcome::default(),
-        };
+        let mut attempt = Attempt { batch: self, transaction: &transaction, outcome: Outcome::default() };
         let mut first_done = None;
         for job in self.jobs {
             let response = match job {
@@ -143,7 +139,7 @@ impl Batch<'_> {
 
 struct Attempt<'a> {
     batch: &'a Batch<'a>,
-    sender: Arc<Sender>,
+    transaction: &'a Transaction,
     outcome: Outcome,
 }
 
@@ -169,7 +165,7 @@ impl Attempt<'_> {
     }
 
     async fn consume(&mut self, id: &EntryId) -> Result<(), mnemon::Error> {
-        let (host, transaction) = (self.batch.host, self.sender.transaction.clone());
+        let (host, transaction) = (self.batch.host, self.transaction);
         let Some(entry) = transaction.get(&host.service.tables.inbox, id).await? else { return Ok(()) };
         let blocked = |cause: &str| {
             Response::Blocked(format!("an earlier message has failed, and will be retried: {cause}"))
@@ -186,7 +182,7 @@ impl Attempt<'_> {
                 }
                 Err(fault) => {
                     let is_retried =
-                        record_failure(&host.service, &transaction, entry, fault.to_string()).await?;
+                        record_failure(&host.service, transaction, entry, fault.to_string()).await?;
                     is_retried.then(|| blocked(&fault.to_string()))
                 }
             }
@@ -202,20 +198,26 @@ impl Attempt<'_> {
         if let Some(cause) = rejections.lock().get(&position) {
             return Err(Fault::Failed(cause.clone()));
         }
-        let (service, sender, failures) =
-            (&host.service, &self.sender, entry.map_or(0, |entry| entry.failures));
-        let turn = Turn { service: service.clone(), key: (*key).clone(), sender: sender.clone(), failures };
+        let (service, transaction, failures) =
+            (&host.service, self.transaction, entry.map_or(0, |entry| entry.failures));
+        let turn = Turn {
+            service: service.clone(),
+            key: (*key).clone(),
+            transaction: transaction.clone(),
+            failures,
+        };
         let run = |_| async move {
             // This comes first, because the handler of a timer may set it again.
             if let Some(entry) = entry {
-                sender.consume(service, &entry.id).await?;
+                inbox::consume(transaction, service, &entry.id).await?;
             }
             guarded(service.settings.handler_timeout, host.behaviour.handle(turn, message)).await
         };
-        let growth = sender.growth.lock().clone();
-        let result = sender.transaction.nested(run).await;
+        let lengths = transaction.extension::<Lengths>();
+        let growth = lengths.growth.lock().clone();
+        let result = transaction.nested(run).await;
         if result.is_err() {
-            *sender.growth.lock() = growth;
+            *lengths.growth.lock() = growth;
         }
         match &result {
             Err(Fault::Panicked(reason)) => self.outcome.panic = Some(reason.clone()),

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
-use mnemon::term::to_term;
 use mnemon::{Term, Transaction};
 use serde::Serialize;
 
-use crate::inbox::{self, Entry, EntryId, Sender};
+use crate::inbox::{self, Entry, EntryId};
 use crate::service::Service;
 use crate::{Error, Server, Servers};
 
@@ -18,7 +17,7 @@ use crate::{Error, Server, Servers};
 pub(crate) struct Turn {
     pub(crate) service: Arc<Service>,
     pub(crate) key: Term,
-    pub(crate) sender: Arc<Sender>,
+    pub(crate) transaction: Transaction,
     pub(crate) failures: u32,
 }
 
@@ -41,7 +40,7 @@ impl<S: Server> Context<S> {
     /// The transaction, for reading and writing other tables. If the servers' tables are replicated, those must be too.
     #[must_use]
     pub fn transaction(&self) -> &Transaction {
-        &self.turn.sender.transaction
+        &self.turn.transaction
     }
 
     /// The node's time, by which timers fire.
@@ -70,7 +69,7 @@ impl<S: Server> Context<S> {
         T::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        self.turn.sender.send(&servers.service, to_term(key)?, inbox::payload(&message)?).await
+        servers.send_in(self.transaction(), key, message).await
     }
 
     /// Has this server handle `message` once `delay` has passed. Replaces the server's timer with the same name.

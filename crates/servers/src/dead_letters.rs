@@ -6,7 +6,7 @@ use mnemon::{Record, Term, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::inbox::{Entry, EntryId, Sender};
+use crate::inbox::{self, Entry, EntryId};
 use crate::service::Service;
 
 /// A sent message, timer or effect that has failed too often.
@@ -58,7 +58,7 @@ pub(crate) async fn retry(service: &Service, id: &str) -> Result<bool, Error> {
             let effect = Entry::new(EntryId::effect(letter.key, letter.id), letter.payload);
             transaction.write(&tables.outbox, &effect).await?;
         } else {
-            Sender::new(transaction).send(service, letter.key, letter.payload).await?;
+            inbox::send_in(&transaction, service, letter.key, letter.payload).await?;
         }
         Ok(true)
     };

@@ -87,53 +87,54 @@ pub(crate) async fn mailbox(service: &Service, key: &Term) -> Result<Vec<EntryId
 
 /// Sends a message in a transaction of its own.
 pub(crate) async fn send(service: &Service, key: &Term, payload: &Term) -> Result<(), Error> {
-    let send = |transaction| async move {
-        Sender::new(transaction).send(service, key.clone(), payload.clone()).await
-    };
+    let send =
+        |transaction| async move { send_in(&transaction, service, key.clone(), payload.clone()).await };
     service.node.transaction(send).await
 }
 
 /// A handle's session and a key.
 type MailboxName = (String, Term);
 
-/// The number of messages that an attempt has added to each mailbox, less those that it has consumed.
-type Growth = HashMap<MailboxName, isize>;
-
-/// Sends messages in one attempt of a transaction.
-pub(crate) struct Sender {
-    pub(crate) transaction: Transaction,
+/// The lengths of the mailboxes that one attempt of a transaction uses.
+#[derive(Default)]
+pub(crate) struct Lengths {
     /// The committed length of each mailbox that the attempt has sent to.
-    lengths: Mutex<HashMap<MailboxName, usize>>,
-    /// It must be restored when a savepoint is rolled back.
-    pub(crate) growth: Mutex<Growth>,
+    committed: Mutex<HashMap<MailboxName, usize>>,
+    /// The number of messages that the attempt has added to each mailbox, less those that it has consumed. It must be
+    /// restored when a savepoint is rolled back.
+    pub(crate) growth: Mutex<HashMap<MailboxName, isize>>,
 }
 
-impl Sender {
-    pub(crate) fn new(transaction: Transaction) -> Self {
-        Self { transaction, lengths: Mutex::default(), growth: Mutex::default() }
+pub(crate) async fn send_in(
+    transaction: &Transaction,
+    to: &Service,
+    key: Term,
+    payload: Term,
+) -> Result<(), Error> {
+    let (lengths, name) = (transaction.extension::<Lengths>(), (to.session.clone(), key.clone()));
+    let is_known = lengths.committed.lock().contains_key(&name);
+    // After the first message, the service's own numbers are high enough.
+    let waiting = if is_known { Vec::new() } else { mailbox(to, &key).await? };
+    let position = to.next_number(waiting.last().map_or(0, |last| last.2));
+    let committed = *lengths.committed.lock().entry(name.clone()).or_insert(waiting.len());
+    let growth = lengths.growth.lock().get(&name).copied().unwrap_or(0);
+    if committed.saturating_add_signed(growth) >= to.settings.mailbox_limit {
+        return Err(Error::MailboxFull { servers: to.name.clone() });
     }
+    *lengths.growth.lock().entry(name).or_default() += 1;
+    let id = EntryId(key, MESSAGE.to_owned(), position, to.session.clone());
+    Ok(transaction.write(&to.tables.inbox, &Entry::new(id, payload)).await?)
+}
 
-    pub(crate) async fn send(&self, to: &Service, key: Term, payload: Term) -> Result<(), Error> {
-        let name = (to.session.clone(), key.clone());
-        let is_known = self.lengths.lock().contains_key(&name);
-        // After the first message, the service's own numbers are high enough.
-        let waiting = if is_known { Vec::new() } else { mailbox(to, &key).await? };
-        let position = to.next_number(waiting.last().map_or(0, |last| last.2));
-        let committed = *self.lengths.lock().entry(name.clone()).or_insert(waiting.len());
-        let growth = self.growth.lock().get(&name).copied().unwrap_or(0);
-        if committed.saturating_add_signed(growth) >= to.settings.mailbox_limit {
-            return Err(Error::MailboxFull { servers: to.name.clone() });
-        }
-        *self.growth.lock().entry(name).or_default() += 1;
-        let id = EntryId(key, MESSAGE.to_owned(), position, to.session.clone());
-        Ok(self.transaction.write(&to.tables.inbox, &Entry::new(id, payload)).await?)
+/// Deletes a message or a timer that is being handled.
+pub(crate) async fn consume(
+    transaction: &Transaction,
+    of: &Service,
+    id: &EntryId,
+) -> Result<(), mnemon::Error> {
+    if !id.is_timer() {
+        let name = (of.session.clone(), id.key().clone());
+        *transaction.extension::<Lengths>().growth.lock().entry(name).or_default() -= 1;
     }
-
-    /// Deletes a message or a timer that is being handled.
-    pub(crate) async fn consume(&self, of: &Service, id: &EntryId) -> Result<(), mnemon::Error> {
-        if !id.is_timer() {
-            *self.growth.lock().entry((of.session.clone(), id.key().clone())).or_default() -= 1;
-        }
-        self.transaction.remove(&of.tables.inbox, id).await
-    }
+    transaction.remove(&of.tables.inbox, id).await
 }

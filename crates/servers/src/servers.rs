@@ -8,9 +8,8 @@ use mnemon::{Node, Table, Transaction};
 use serde::Serialize;
 
 use crate::behaviour::{self, Typed};
-use crate::inbox::{self, Sender};
 use crate::service::Service;
-use crate::{Builder, DeadLetter, Error, Server, client, dead_letters, tree};
+use crate::{Builder, DeadLetter, Error, Server, client, dead_letters, inbox, tree};
 
 /// The servers of one type: one for each key. Cheap to clone.
 pub struct Servers<S> {
@@ -134,7 +133,7 @@ impl<S: Server> Servers<S> {
         S::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        Sender::new(transaction.clone()).send(&self.service, to_term(key)?, inbox::payload(&message)?).await
+        inbox::send_in(transaction, &self.service, to_term(key)?, inbox::payload(&message)?).await
     }
 
     /// The table of states. The servers see any change to it with their next message.

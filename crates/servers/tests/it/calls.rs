@@ -145,6 +145,30 @@ async fn a_message_is_sent_only_if_its_transaction_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_messages_of_one_transaction_count_towards_the_mailbox_limit() {
+    let (program, _) = Program::alone(|builder| builder.mailbox_limit(3)).await;
+    let send_all = async |tx| {
+        let mut results = Vec::new();
+        for number in 0..4 {
+            results.push(program.journals.send_in(&tx, "a", vec![Append(number)]).await);
+        }
+        Ok::<_, Error>(results)
+    };
+    let full = Err(Error::MailboxFull { servers: name("journals") });
+    assert_eq!(program.node.transaction(send_all).await, Ok(vec![Ok(()), Ok(()), Ok(()), full]));
+    program.until_stored("a", &[0, 1, 2]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_supervisor_stops_the_process_of_a_key() {
+    let (program, _) = Program::alone(|builder| builder.idle_timeout(Duration::from_hours(1))).await;
+    program.call("a", []).await.unwrap();
+    assert_eq!(program.running_servers(), 1);
+    program.journals.stop().await;
+    assert_eq!(program.running_servers(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_handler_can_neither_call_nor_change_its_key() {
     let (program, _) = Program::alone(|builder| builder).await;
     for (step, text) in [(Call(name("b")), "use `Context::send`"), (Rename(name("b")), "the server's key")] {
@@ -192,10 +216,7 @@ async fn a_call_is_not_repeated_once_its_reply_may_have_expired() {
     let interrupt = async {
         until("it runs", async || program.world.waiting.load(SeqCst) == 1).await;
         clock.advance(3_600_000);
-        program
-            .node
-            .system()
-            .exit(*program.node.system().processes().last().unwrap(), mnemon::otp::ExitReason::Kill);
+        program.kill("servers::Server");
         program.world.gate.close();
     };
     assert!(join!(program.call("a", [Wait]), interrupt).0.is_err_and(|error| error.is_outcome_unknown()));

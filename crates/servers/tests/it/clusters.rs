@@ -10,7 +10,7 @@ use mnemon::testing::TestCluster;
 use mnemon::{Placement, Storage};
 use mnemon_servers::Builder;
 
-use crate::journal::Step::{Append, Book, Emit, Fail, Send, Timer};
+use crate::journal::Step::{Append, Book, Emit, Fail, KillUnless, Send, Timer};
 use crate::journal::{Journal, Program, World, name};
 use crate::until;
 
@@ -61,8 +61,11 @@ async fn keys_are_spread_and_their_work_survives_a_kill_and_a_restart_of_all() {
         programs[1].journals.call_once(&key.to_string(), "timer", vec![timer]).await.unwrap();
     }
     futures_util::join!(call_all(&programs[..2], 1), cluster.kill(2));
+    join_all(programs[..2].iter().map(|program| program.journals.stop())).await;
+    programs[0].send("sent", [Append(1)]).await;
     cluster.restart_all().await.unwrap();
     let programs = start_all(&cluster, 3, &world, |builder| builder).await;
+    programs[2].until_stored("sent", &[1]).await;
     assert_eq!(programs[2].journals.call_once("0", "timer", vec![Append(9)]).await.unwrap().len(), 3);
 
     cluster.advance(Duration::from_hours(1));
@@ -71,6 +74,23 @@ async fn keys_are_spread_and_their_work_survives_a_kill_and_a_restart_of_all() {
     fired.sort_unstable();
     assert_eq!(fired, Vec::from_iter(0..KEYS));
     futures_util::join!(call_all(&programs[1..], 2), cluster.stop(0));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_whose_process_dies_during_the_commit_is_deduplicated() {
+    let cluster = TestCluster::start(1).await.unwrap();
+    for (retention, deduplicates) in [(Duration::from_hours(1), true), (Duration::ZERO, false)] {
+        let program =
+            Program::start(&cluster[0], &World::new(), |builder| builder.retention(retention)).await;
+        let mut replies = Vec::new();
+        // A commit can be so fast that its process does not wait, so one key would prove nothing.
+        for key in (0..KEYS).map(|key| format!("{deduplicates}{key}")) {
+            replies.push(program.call(&key, [KillUnless(1), Append(1)]).await.unwrap());
+        }
+        assert_eq!(replies.iter().all(|numbers| *numbers == [1]), deduplicates, "{replies:?}");
+        program.journals.stop().await;
+    }
     cluster.shutdown().await;
 }
 

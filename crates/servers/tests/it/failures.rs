@@ -4,13 +4,14 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use mnemon::Term;
 use mnemon::otp::ExitReason;
 use mnemon_servers::Error;
 
 use crate::journal::Step::{
     Append, Book, Cancel, Contend, Emit, Fail, Panic, Send, Timer, Unavailable, Wait,
 };
-use crate::journal::{Program, Seat, name};
+use crate::journal::{Program, SLOW_EFFECT, START_MS, Seat, name};
 use crate::until;
 
 #[tokio::test(start_paused = true)]
@@ -50,11 +51,44 @@ async fn a_call_survives_the_kill_of_its_process() {
     let (program, _) = Program::alone(|builder| builder).await;
     let kill = async {
         until("it runs", async || program.world.waiting.load(SeqCst) == 1).await;
-        program.node.system().exit(*program.node.system().processes().last().unwrap(), ExitReason::Kill);
+        program.kill("servers::Server");
         until("it runs again", async || program.world.waiting.load(SeqCst) == 2).await;
         program.world.gate.close();
     };
     assert_eq!(futures_util::join!(program.call("a", [Append(1), Wait]), kill).0, Ok(vec![1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_effect_runs_again_with_the_same_id() {
+    let (program, clock) = Program::alone(|builder| builder).await;
+    program.world.is_repaired.store(true, SeqCst);
+    program.call("a", [Emit(SLOW_EFFECT)]).await.unwrap();
+    until("it runs", async || program.world.effects.lock().len() == 1).await;
+    program.kill("servers::Effect");
+    program.world.gate.close();
+    clock.advance(35_000);
+    until("it is done", async || program.rows("journals_outbox").await == 0).await;
+    let effects = program.world.effects.lock().clone();
+    assert_eq!(effects, vec![effects[0].clone(); 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_panics_is_retried_with_backoff_and_then_set_aside() {
+    let second = Duration::from_secs(1);
+    let (program, clock) = Program::alone(|builder| builder.attempts(5).backoff(second, 5 * second)).await;
+    program.send("a", [Append(1), Panic]).await;
+    program.send("a", [Append(2)]).await;
+    let (inbox, mut due_ms) = (program.node.table::<Vec<Term>>("journals_inbox").unwrap(), START_MS);
+    let first = async || inbox.find().first().await.unwrap().unwrap();
+    for (failures, delay_ms) in (1..).zip([1_000, 2_000, 4_000, 5_000]) {
+        until("it fails", async || first().await[3] == Term::from(failures)).await;
+        due_ms += delay_ms;
+        assert_eq!(first().await[1], Term::from(due_ms.cast_signed()));
+        clock.advance(delay_ms);
+    }
+    program.until_stored("a", &[2]).await;
+    let letters = program.journals.dead_letters().find().all().await.unwrap();
+    assert!(matches!(&letters[..], [letter] if letter.error.contains("as requested")), "{letters:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,9 +114,9 @@ async fn messages_timers_and_effects_that_keep_failing_become_dead_letters() {
     program.send("a", [Append(1), Fail]).await;
     program.send("a", [Append(2)]).await;
     let (inbox, letters) =
-        (program.node.table::<Vec<mnemon::Term>>("journals_inbox").unwrap(), program.journals.dead_letters());
+        (program.node.table::<Vec<Term>>("journals_inbox").unwrap(), program.journals.dead_letters());
     for (failures, delay_ms) in [(1, 1_000), (2, 2_000)] {
-        let has_failed = |row: &&Vec<mnemon::Term>| row[3] == mnemon::Term::from(failures);
+        let has_failed = |row: &&Vec<Term>| row[3] == Term::from(failures);
         until("both fail", async || inbox.find().all().await.unwrap().iter().filter(has_failed).count() == 2)
             .await;
         until("the effect fails", async || program.world.effects.lock().len() == failures as usize).await;

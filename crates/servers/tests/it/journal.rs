@@ -5,11 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use mnemon::otp::{ExitReason, Pid};
 use mnemon::{ManualClock, Node, Record, Table};
 use mnemon_servers::{BoxError, Builder, Context, Error, Server, Servers};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
+
+pub(crate) const START_MS: u64 = 1_000_000;
+/// The effect that waits until the world's gate is open.
+pub(crate) const SLOW_EFFECT: u32 = 99;
 
 #[derive(Debug, Record, Serialize, Deserialize)]
 pub(crate) struct Journal {
@@ -41,6 +46,8 @@ pub(crate) enum Step {
     /// Fails until the world is repaired.
     Fail,
     Panic,
+    /// Unless the journal has this number, kills the process. It ends when it next waits, which is for the commit.
+    KillUnless(u32),
     /// Waits until the world's gate is open.
     Wait,
     /// Reads a seat, and then waits for one permit from the gate and consumes it.
@@ -106,6 +113,8 @@ impl Server for Journal {
                 Step::Rename(name) => self.name = name,
                 Step::Fail => world.check()?,
                 Step::Panic => panic!("as requested"),
+                Step::KillUnless(number) if self.numbers.contains(&number) => {}
+                Step::KillUnless(_) => context.shared().kill("servers::Server"),
                 Step::Wait => {
                     world.waiting.fetch_add(1, SeqCst);
                     drop(world.gate.acquire().await);
@@ -127,6 +136,9 @@ impl Server for Journal {
 
     async fn perform(number: u32, id: &str, program: &Program) -> Result<(), BoxError> {
         program.world.effects.lock().push((number, id.to_owned()));
+        if number == SLOW_EFFECT {
+            drop(program.world.gate.acquire().await);
+        }
         program.world.check()
     }
 }
@@ -136,7 +148,7 @@ impl Program {
     pub(crate) async fn alone(
         configure: impl FnOnce(Builder<Journal>) -> Builder<Journal>,
     ) -> (Self, Arc<ManualClock>) {
-        let clock = Arc::new(ManualClock::at(1_000_000));
+        let clock = Arc::new(ManualClock::at(START_MS));
         let node = Node::builder().clock(clock.clone()).start().await.expect("the node starts");
         (Self::start(&node, &World::new(), configure).await, clock)
     }
@@ -174,10 +186,20 @@ impl Program {
         self.node.table::<Vec<mnemon::Term>>(table).expect("it exists").count().await.expect("it can be read")
     }
 
-    pub(crate) fn running_servers(&self) -> usize {
+    fn processes(&self, module: &str) -> Vec<Pid> {
         let system = self.node.system();
-        let is_server = |pid: &_| system.info(*pid).is_some_and(|info| info.module == "servers::Server");
-        system.processes().into_iter().filter(is_server).count()
+        let runs_module = |pid: &_| system.info(*pid).is_some_and(|info| info.module == module);
+        system.processes().into_iter().filter(runs_module).collect()
+    }
+
+    pub(crate) fn running_servers(&self) -> usize {
+        self.processes("servers::Server").len()
+    }
+
+    pub(crate) fn kill(&self, module: &str) {
+        for pid in self.processes(module) {
+            self.node.system().exit(pid, ExitReason::Kill);
+        }
     }
 
     pub(crate) fn has_alarm(&self, name: &str) -> bool {

@@ -22,23 +22,25 @@ async fn ask(address: Option<SocketAddr>, request: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redis_clients_alarms_and_backups_work_on_the_tables_of_servers() {
+async fn redis_clients_the_console_and_backups_work_on_the_tables_of_servers() {
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let cluster = TestCluster::start_with(1, move |node| node.resp(any_port).http(any_port)).await.unwrap();
     let (node, program) =
         (&cluster[0], Program::start(&cluster[0], &World::new(), |builder| builder.attempts(1)).await);
     let redis = async |command: &str| ask(node.resp_addr(), &format!("{command}\r\nQUIT\r\n")).await;
-    let alarms =
-        async || ask(node.http_addr(), "GET /api/v1/alarms HTTP/1.0\r\nhost: localhost\r\n\r\n").await;
+    let console = async |path: &str| {
+        ask(node.http_addr(), &format!("GET /api/v1/{path} HTTP/1.0\r\nhost: localhost\r\n\r\n")).await
+    };
 
     redis(r#"T.WRITE journals '{"name":"a","numbers":[1]}'"#).await;
     let later = Timer(name("t"), Duration::from_hours(1), vec![Append(3)]);
     assert_eq!(program.call("a", [Append(2), later]).await, Ok(vec![1, 2]));
     assert!(redis("T.READ journals a").await.contains(r#"{"name":"a","numbers":[1,2]}"#));
+    assert!(console("tables/journals/records").await.contains("[1,2]"));
     assert!(redis("T.MATCH journals_inbox {}").await.contains("Append"));
 
     program.send("a", [Fail]).await;
-    until("the alarm is raised", async || alarms().await.contains("journals_dead_letters")).await;
+    until("the alarm is raised", async || console("alarms").await.contains("journals_dead_letters")).await;
     assert!(redis("T.MATCH journals_dead_letters {}").await.contains("it is broken"));
     redis("T.CLEAR journals_dead_letters").await;
     until("it is cleared", async || !program.has_alarm("dead_letters")).await;

@@ -98,5 +98,13 @@ async fn new_nodes_handle_what_old_owners_cannot_and_old_ones_keep_new_fields() 
         assert_eq!(old.call(&key, OldMessage::Add).await, Ok(5));
         assert_eq!(new.table().get(&key).await.unwrap().unwrap().doublings, 2);
     }
+    // No call follows these messages, so the new node has to take over those of the old one's keys.
+    for key in 0..8 {
+        new.send(&key, NewMessage::Double).await.unwrap();
+    }
+    until("all are handled", async || {
+        new.table().find().all().await.unwrap().iter().all(|of| of.count == 10)
+    })
+    .await;
     cluster.shutdown().await;
 }
