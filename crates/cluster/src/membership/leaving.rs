@@ -181,6 +181,8 @@ impl ClusterStatus {
                 check_quorum_without(&member, &self.unresponsive_voters(&now, own).await)?;
                 decide.await.map_err(|cause| not_committed(&cause))?;
             }
+            // The removal closes this node's connections, and the outcome of a request on them would be unknown.
+            self.controller.announce_disconnection().await;
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
                     handed_over.finish();
