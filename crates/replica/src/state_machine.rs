@@ -391,7 +391,7 @@ impl StateMachine {
                 self.guards.forget(*table);
                 match (self.reserved.remove(table), to.watcher) {
                     (Some(reservation), Some(watcher)) => {
-                        watcher.reservation_ended(to.store, &reservation.name)
+                        watcher.reservation_ended(to.store, *table, &reservation.name)
                     }
                     _ => to.notify_changed(*table),
                 }

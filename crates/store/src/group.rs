@@ -276,6 +276,6 @@ pub trait SchemaWatcher: Send + Sync + 'static {
     /// node made the reservation.
     fn table_reserved(&self, store: &Store, table: TableId, name: &str);
 
-    /// The reservation ended without the table being created.
-    fn reservation_ended(&self, store: &Store, name: &str);
+    /// The reservation ended without the table being created. The node that made it is told too.
+    fn reservation_ended(&self, store: &Store, table: TableId, name: &str);
 }

@@ -259,7 +259,7 @@ impl Engine {
         }
         // The watcher knows reservations by name, so do not end one whose name has been reserved again.
         let is_reserved = |name: &str| self.machine.reserved.values().any(|of| of.name == name);
-        for (_, reservation) in before
+        for (table, reservation) in before
             .reserved
             .iter()
             .filter(|(table, of)| shared.store.copy(**table).is_err() && !is_reserved(&of.name))
@@ -267,7 +267,7 @@ impl Engine {
             self.context
                 .watcher
                 .iter()
-                .for_each(|watcher| watcher.reservation_ended(to.store, &reservation.name));
+                .for_each(|watcher| watcher.reservation_ended(to.store, *table, &reservation.name));
         }
         shared.store.pending.retain(|id| self.machine.transactions.is_prepared(*id));
         shared.publish_machine(&self.machine);

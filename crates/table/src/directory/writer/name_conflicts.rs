@@ -10,9 +10,6 @@ use crate::router::Extent;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
-/// How many reservations are remembered. Only those whose rows are about to open matter.
-const UNOPENED_MAX: usize = 256;
-
 impl DirectoryWriter<'_> {
     /// Frees a name that another node has reserved, or reports the local data that occupies it. Called on the
     /// group's apply thread.
@@ -29,10 +26,6 @@ impl DirectoryWriter<'_> {
             return;
         }
         self.set_reserved(name, true);
-        self.unopened.insert(table);
-        if self.unopened.len() > UNOPENED_MAX {
-            self.unopened.remove_min();
-        }
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {
@@ -60,7 +53,7 @@ impl DirectoryWriter<'_> {
     }
 
     /// Undoes `make_way` after the reservation was released.
-    pub(super) fn take_back_way(&mut self, store: &Store, name: &str) {
+    pub(super) fn take_back_way(&mut self, store: &Store, table: TableId, name: &str) {
         if !self.groups.is_main(store) && !name.ends_with(ASIDE) {
             return;
         }
@@ -71,7 +64,7 @@ impl DirectoryWriter<'_> {
             self.end_move(of);
         }
         if self.groups.is_main(store) {
-            self.abandon_rows(name.trim_end_matches(ASIDE), store);
+            self.abandon_rows(table, name.trim_end_matches(ASIDE), store);
         }
         // A starting node replays old reservations, so `Admin::groups_are_here` decides once it has caught up.
         if let Some(own) = self

@@ -50,7 +50,7 @@ async fn a_move_ends_only_after_the_new_location_is_published() {
 fn a_reservation_outside_the_main_group_does_not_end_a_move() {
     let catalog = catalog();
     let _moving = catalog.directory.moving("t");
-    catalog.write_directory().take_back_way(catalog.store(), "t~");
+    catalog.write_directory().take_back_way(catalog.store(), TableId(1), "t~");
     assert!(catalog.is_moving("t"));
 }
 
