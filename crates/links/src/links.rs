@@ -194,13 +194,18 @@ impl Links {
         *local.kept.write() = nodes;
     }
 
-    /// Closes all connections to and from `node` and drops its queued messages. The node may connect again.
+    /// Closes all connections to and from `node` and drops its queued messages, which is reported as
+    /// [`Handler::parted`]. The node may connect again.
     pub fn forget(&self, node: NodeId) {
         let local = &self.0.local;
         let known = local.known.write().remove(&node);
         local.incoming.lock().retain(|(from, _), _| *from != node);
         local.link_log.met(node);
-        drop(known.map(Known::hang_up));
+        if known.map(Known::hang_up).is_some() {
+            // The links' own tasks were aborted. The caller may hold locks that the handler needs.
+            let reporter = local.clone();
+            local.runtime.spawn(async move { reporter.notify_disconnected(node, Duration::ZERO) });
+        }
     }
 
     /// Queues a message without blocking. While there is no connection, up to 64 MiB per class is kept for

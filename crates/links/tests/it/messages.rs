@@ -104,6 +104,7 @@ async fn forgotten_node_gets_nothing_until_it_is_known_again() {
     });
     assert!(matches!(waiting, Err(ClusterError::Closed { .. })), "{waiting:?}");
     assert_eq!(one.links.connected(), []);
+    one.until("the report", |notes| notes.parted.lock().contains(&NodeId(2))).await;
     assert!(!one.links.send(NodeId(2), Class::Consensus, Vec::new()));
     one.links.know(NodeId(2), &two.address());
     assert!(one.links.send(NodeId(2), Class::Consensus, Vec::new()));

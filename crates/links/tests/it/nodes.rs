@@ -14,6 +14,7 @@ pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Recorder {
     pub(crate) messages: Mutex<Vec<(NodeId, Vec<u8>)>>,
     pub(crate) lost: Mutex<Vec<NodeId>>,
+    pub(crate) parted: Mutex<Vec<NodeId>>,
     pub(crate) changed: tokio::sync::Notify,
 }
 
@@ -41,6 +42,11 @@ impl Handler for Recorder {
 
     fn lost(&self, node: NodeId) {
         self.lost.lock().push(node);
+        self.changed.notify_one();
+    }
+
+    fn parted(&self, node: NodeId, _: Duration) {
+        self.parted.lock().push(node);
         self.changed.notify_one();
     }
 }
