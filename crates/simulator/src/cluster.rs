@@ -199,6 +199,11 @@ impl Cluster {
         self.members().into_iter().all(|node| self.is_ready(node))
     }
 
+    /// Whether the cluster is calm, and no node is stopping. Such a node is still ready, but may have given up its votes.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.calm.is_calm() && self.members().into_iter().all(|node| self.nodes[node].holds.get() == 0)
+    }
+
     /// Starts a burst of client calls.
     pub(crate) fn stir(&self) {
         if self.scenario.settings.burst_ms > 0 {

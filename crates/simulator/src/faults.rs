@@ -95,7 +95,7 @@ impl Fault {
 
     /// The fault that the guarantees cover in the cluster's current state.
     pub(crate) fn limited(&self, cluster: &Cluster) -> Self {
-        let is_too_much = *self == Self::WipedDisk && !(cluster.calm.is_calm() && can_lose_a_node(cluster));
+        let is_too_much = *self == Self::WipedDisk && !(cluster.is_at_rest() && can_lose_a_node(cluster));
         if is_too_much { Self::Kill } else { self.clone() }
     }
 

@@ -193,7 +193,7 @@ impl Operation {
                 };
                 tables::run(cluster, table, operation, via).await
             }
-            Self::Nodes(_) if self.needs_calm() && !cluster.calm.is_calm() => {
+            Self::Nodes(_) if self.needs_calm() && !cluster.is_at_rest() => {
                 skipped("the cluster is not calm")
             }
             Self::Nodes(NodeOperation::Backup) => backups::back_up_under_load(cluster, via).await,

@@ -90,7 +90,7 @@ impl Schedule {
             Operation::Nodes(NodeOperation::Backup) => None,
             _ => Some(table.map_or(&self.nodes_turn, |table| &table.turn).lock().await),
         };
-        for _ in (0..CALM_CHECKS).take_while(|_| operation.needs_calm() && !cluster.calm.is_calm()) {
+        for _ in (0..CALM_CHECKS).take_while(|_| operation.needs_calm() && !cluster.is_at_rest()) {
             sleep(POLL).await;
         }
         let (via, what) = (cluster.running_member(via), format!("operation {index}"));

@@ -56,7 +56,7 @@ pub(super) async fn revert(cluster: &Cluster, position: usize) -> Done {
     let older = disk.copy(Path::new(CLUSTER_DIRECTORY));
     until_ready(cluster, node).await;
     sleep(COPY_AGE).await;
-    if !cluster.calm.is_calm() || !cluster.is_member(node) || !can_lose_a_node(cluster) {
+    if !cluster.is_at_rest() || !cluster.is_member(node) || !can_lose_a_node(cluster) {
         return skipped("the cluster cannot lose a node");
     }
     // The node refuses to rejoin if it has the only replica of a table.
