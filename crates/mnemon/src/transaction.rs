@@ -380,7 +380,7 @@ impl Transaction {
     /// neither would be freed.
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), mnemon::Error> {
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
     /// # let node = mnemon::Node::builder().start().await?;
     /// #[derive(Default)]
