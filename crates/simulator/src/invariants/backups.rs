@@ -39,7 +39,10 @@ impl Backup {
             // A table that is absent from a complete backup counts as empty.
             let is_absent =
                 |name: &String| reader.header().meta.tables.iter().all(|label| table_of_label(label) != name);
-            let absent = cluster.tables.iter().map(|table| table.name.clone()).filter(is_absent);
+            // A node takes its local tables with it when it leaves, which is some time before its process ends.
+            let has_left = |home: usize| cluster.nodes[home].may_be_removed.get();
+            let tables = cluster.tables.iter().filter(|table| !table.home().is_some_and(has_left));
+            let absent = tables.map(|table| table.name.clone()).filter(is_absent);
             keys.extend(absent.map(|name| (name, BTreeSet::new())));
         }
         while let Some(part) = reader.next_part().expect("the backup is intact") {
