@@ -76,8 +76,8 @@ pub struct Directory {
     dropped: OrdSet<(u32, String)>,
     /// The names that are reserved for replicated tables.
     reserved: OrdSet<String>,
-    /// The latest reservations in the main group that have ended without opening.
-    released: OrdSet<TableId>,
+    /// The latest reservations in the main group that have not opened. They may have been released.
+    unopened: OrdSet<TableId>,
     /// The tables whose replacement is reserved in the main group.
     being_replaced: OrdSet<String>,
 }
@@ -125,7 +125,7 @@ impl Directory {
             opened: OrdMap::new(),
             dropped: OrdSet::new(),
             reserved: OrdSet::new(),
-            released: OrdSet::new(),
+            unopened: OrdSet::new(),
             being_replaced: OrdSet::new(),
         }
     }

@@ -26,6 +26,7 @@ impl DirectoryWriter<'_> {
             return;
         }
         self.set_reserved(name, true);
+        self.note_unopened(table);
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {
@@ -64,7 +65,8 @@ impl DirectoryWriter<'_> {
             self.end_move(of);
         }
         if self.groups.is_main(store) {
-            self.abandon_rows(table, name.trim_end_matches(ASIDE), store);
+            self.note_unopened(table);
+            self.abandon_rows(name.trim_end_matches(ASIDE), store);
         }
         // A starting node replays old reservations, so `Admin::groups_are_here` decides once it has caught up.
         if let Some(own) = self

@@ -14,8 +14,8 @@ use crate::directory::{DirectoryWriter, Entry, Placeholder};
 use crate::schema::Schema;
 use crate::table::Table;
 
-/// How many released reservations are remembered. Only those whose rows are about to open matter.
-const RELEASED_MAX: usize = 256;
+/// How many reservations are remembered. Only those whose rows are about to open matter.
+const UNOPENED_MAX: usize = 256;
 
 impl DirectoryWriter<'_> {
     /// Records a newly opened table of the main group if it is a placeholder. Returns whether it is one.
@@ -65,6 +65,7 @@ impl DirectoryWriter<'_> {
         let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
         let name = schema.name();
+        self.unopened.remove(&new);
         if group == MAIN {
             (self.placeholder_named(name) == Some(old)).then(|| self.set_placeholder(name, None, None))?;
             return Some((schema, None));
@@ -189,7 +190,7 @@ impl DirectoryWriter<'_> {
         self.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
         // The creation was given up while the rows were opening, too early for `abandon_rows` to find them.
         let is_gone = |id: TableId| self.groups.first().is_some_and(|main| main.store().copy(id).is_err());
-        if placeholder.is_some_and(|id| self.released.contains(&id) && is_gone(id)) {
+        if placeholder.is_some_and(|id| self.unopened.contains(&id) && is_gone(id)) {
             self.dropped.insert((group, name.to_owned()));
         }
         self.referenced_table(group, name).is_some()
@@ -202,13 +203,17 @@ impl DirectoryWriter<'_> {
         }
     }
 
-    /// Marks tables of this name as dropped if the main group no longer has the placeholder they were created for.
-    /// Rows that open later for the `released` one are marked then.
-    pub(super) fn abandon_rows(&mut self, released: TableId, name: &str, main: &Store) {
-        self.released.insert(released);
-        if self.released.len() > RELEASED_MAX {
-            self.released.remove_min();
+    /// Remembers a reservation, in case its rows open after its release. Call this both at its start and at its
+    /// release: a node is not told that its own have started, and a snapshot can omit a release.
+    pub(super) fn note_unopened(&mut self, placeholder: TableId) {
+        self.unopened.insert(placeholder);
+        if self.unopened.len() > UNOPENED_MAX {
+            self.unopened.remove_min();
         }
+    }
+
+    /// Marks tables of this name as dropped if the main group no longer has the placeholder they were created for.
+    pub(super) fn abandon_rows(&mut self, name: &str, main: &Store) {
         let is_abandoned = |table: &OpenedTable| table.placeholder.is_some_and(|id| main.copy(id).is_err());
         let abandoned = self.opened.iter().filter(|((_, of), table)| of == name && is_abandoned(table));
         let abandoned = Vec::from_iter(abandoned.map(|(place, _)| place.clone()));

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Durability, SystemClock, TableId};
+use mnemon_store::{Durability, Replica as _, SystemClock, TableId};
 
 use crate::directory::opened::OpenedTable;
-use crate::directory::{PARTITIONS, Partitioned, Placeholder, encoding};
+use crate::directory::{MAIN, PARTITIONS, Partitioned, Placeholder, encoding};
 use crate::router::Extent;
 use crate::schema::{AccessMode, Placement, Schema, Storage, parse_attributes};
+use crate::scripted_group::table_in;
 use crate::{Catalog, CopyChange, Table, TableError};
 
 fn catalog() -> Catalog {
@@ -52,6 +53,23 @@ fn a_reservation_outside_the_main_group_does_not_end_a_move() {
     let _moving = catalog.directory.moving("t");
     catalog.write_directory().take_back_way(catalog.store(), TableId(1), "t~");
     assert!(catalog.is_moving("t"));
+}
+
+#[test]
+fn rows_that_open_too_late_are_dropped_if_either_end_of_their_reservation_was_reported() {
+    for has_seen_start in [true, false] {
+        let (catalog, placeholder) = (catalog(), TableId::of_group(MAIN, 7));
+        let (_, main) = table_in(&catalog, MAIN);
+        let mut writer = catalog.write_directory();
+        writer.add_group(main.clone());
+        if has_seen_start {
+            writer.make_way(main.store(), placeholder, "t~");
+        } else {
+            writer.take_back_way(main.store(), placeholder, "t~");
+        }
+        writer.note_opened("t", TableId::of_group(1, 7), Some(placeholder));
+        assert!(writer.has_departed(1, "t"), "{has_seen_start}");
+    }
 }
 
 /// Moves a table out of group 1, whose rows were created for the placeholder `owner`.
