@@ -56,7 +56,7 @@ impl ClusterStatus {
     /// the remaining nodes could otherwise lose their quorum.
     pub(crate) async fn leave_before_stopping(&self) {
         let until = Instant::now() + LEAVE_WITHIN;
-        while let Err(failure) = self.leave().await {
+        while let Err(failure) = self.announce_and_leave().await {
             let is_transient = matches!(
                 failure.code(),
                 Some(ErrorCode::Moving | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown)

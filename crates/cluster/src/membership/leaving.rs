@@ -126,13 +126,7 @@ impl ClusterStatus {
     /// Runs one round of a leave that lapses unless the caller repeats it. `leave_job.rs` needs no caller.
     pub async fn leave(&self) -> Result<(), Failure> {
         let (leaving, own) = (&self.controller.leavers.leaving, self.peers.own());
-        let round = async {
-            self.check_may_leave(&*self.present()?)?;
-            leaving.add(own);
-            self.notify_members(&Request::Leaving).await;
-            self.leave_round(&SchemaJob::default(), Box::pin(async { Ok(()) })).await
-        };
-        let Err(failure) = round.await else { return Ok(()) };
+        let Err(failure) = self.announce_and_leave().await else { return Ok(()) };
         // After a refusal, the balancer must not go on taking this node's partitions.
         if !matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::OutcomeUnknown)) && leaving.has(own)
         {
@@ -140,6 +134,14 @@ impl ClusterStatus {
             self.notify_members(&Request::Staying).await;
         }
         Err(failure)
+    }
+
+    /// Like [`leave`](Self::leave), but the announcement stays in force after a refusal.
+    pub(super) async fn announce_and_leave(&self) -> Result<(), Failure> {
+        self.check_may_leave(&*self.present()?)?;
+        self.controller.leavers.leaving.add(self.peers.own());
+        self.notify_members(&Request::Leaving).await;
+        self.leave_round(&SchemaJob::default(), Box::pin(async { Ok(()) })).await
     }
 
     pub(super) async fn notify_members(&self, request: &Request) {
