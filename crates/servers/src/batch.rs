@@ -19,7 +19,7 @@ use crate::behaviour::{Fault, guarded};
 use crate::context::Turn;
 use crate::dead_letters::record_failure;
 use crate::host::{Call, Host};
-use crate::inbox::{self, Entry, EntryId, Lengths};
+use crate::inbox::{self, Entry, EntryId};
 use crate::replies::{Deadline, Ledger, Seen};
 use crate::wire::Response;
 
@@ -213,12 +213,7 @@ impl Attempt<'_> {
             }
             guarded(service.settings.handler_timeout, host.behaviour.handle(turn, message)).await
         };
-        let lengths = transaction.extension::<Lengths>();
-        let growth = lengths.growth.lock().clone();
         let result = transaction.nested(run).await;
-        if result.is_err() {
-            *lengths.growth.lock() = growth;
-        }
         match &result {
             Err(Fault::Panicked(reason)) => self.outcome.panic = Some(reason.clone()),
             // Interrupting a read from another node makes the attempt conflict. The next one must not wait as long again.

@@ -95,14 +95,38 @@ pub(crate) async fn send(service: &Service, key: &Term, payload: &Term) -> Resul
 /// A handle's session and a key.
 type MailboxName = (String, Term);
 
-/// The lengths of the mailboxes that one attempt of a transaction uses.
+/// What one attempt of a transaction has done to a mailbox. A failed savepoint may have undone any of it.
+#[derive(Clone, Default)]
+struct Changes {
+    /// The committed length, once the attempt has sent to the mailbox.
+    committed: Option<usize>,
+    sent: Vec<EntryId>,
+    consumed: Vec<EntryId>,
+}
+
+impl Changes {
+    /// The length of the mailbox if the transaction commits.
+    async fn length(&self, transaction: &Transaction, of: &Service) -> Result<usize, mnemon::Error> {
+        let mut length = self.committed.unwrap_or(0).saturating_sub(self.consumed.len());
+        for id in self.sent.iter().chain(&self.consumed) {
+            length += usize::from(transaction.get(&of.tables.inbox, id).await?.is_some());
+        }
+        Ok(length)
+    }
+}
+
 #[derive(Default)]
-pub(crate) struct Lengths {
-    /// The committed length of each mailbox that the attempt has sent to.
-    committed: Mutex<HashMap<MailboxName, usize>>,
-    /// The number of messages that the attempt has added to each mailbox, less those that it has consumed. It must be
-    /// restored when a savepoint is rolled back.
-    pub(crate) growth: Mutex<HashMap<MailboxName, isize>>,
+struct Mailboxes(Mutex<HashMap<MailboxName, Changes>>);
+
+fn with_changes<T>(
+    transaction: &Transaction,
+    of: &Service,
+    key: &Term,
+    access: impl FnOnce(&mut Changes) -> T,
+) -> T {
+    access(
+        transaction.extension::<Mailboxes>().0.lock().entry((of.session.clone(), key.clone())).or_default(),
+    )
 }
 
 pub(crate) async fn send_in(
@@ -111,18 +135,21 @@ pub(crate) async fn send_in(
     key: Term,
     payload: Term,
 ) -> Result<(), Error> {
-    let (lengths, name) = (transaction.extension::<Lengths>(), (to.session.clone(), key.clone()));
-    let is_known = lengths.committed.lock().contains_key(&name);
+    let is_known = with_changes(transaction, to, &key, |changes| changes.committed.is_some());
     // After the first message, the service's own numbers are high enough.
     let waiting = if is_known { Vec::new() } else { mailbox(to, &key).await? };
     let position = to.next_number(waiting.last().map_or(0, |last| last.2));
-    let committed = *lengths.committed.lock().entry(name.clone()).or_insert(waiting.len());
-    let growth = lengths.growth.lock().get(&name).copied().unwrap_or(0);
-    if committed.saturating_add_signed(growth) >= to.settings.mailbox_limit {
+    let id = EntryId(key.clone(), MESSAGE.to_owned(), position, to.session.clone());
+    let maybe_full = with_changes(transaction, to, &key, |changes| {
+        let at_most = *changes.committed.get_or_insert(waiting.len()) + changes.sent.len();
+        (at_most >= to.settings.mailbox_limit).then(|| changes.clone())
+    });
+    if let Some(changes) = maybe_full
+        && changes.length(transaction, to).await? >= to.settings.mailbox_limit
+    {
         return Err(Error::MailboxFull { servers: to.name.clone() });
     }
-    *lengths.growth.lock().entry(name).or_default() += 1;
-    let id = EntryId(key, MESSAGE.to_owned(), position, to.session.clone());
+    with_changes(transaction, to, &key, |changes| changes.sent.push(id.clone()));
     Ok(transaction.write(&to.tables.inbox, &Entry::new(id, payload)).await?)
 }
 
@@ -133,8 +160,7 @@ pub(crate) async fn consume(
     id: &EntryId,
 ) -> Result<(), mnemon::Error> {
     if !id.is_timer() {
-        let name = (of.session.clone(), id.key().clone());
-        *transaction.extension::<Lengths>().growth.lock().entry(name).or_default() -= 1;
+        with_changes(transaction, of, id.key(), |changes| changes.consumed.push(id.clone()));
     }
     transaction.remove(&of.tables.inbox, id).await
 }

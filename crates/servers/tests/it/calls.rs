@@ -160,6 +160,21 @@ async fn the_messages_of_one_transaction_count_towards_the_mailbox_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_messages_of_a_failed_savepoint_do_not_count_towards_the_mailbox_limit() {
+    let (program, _) = Program::alone(|builder| builder.mailbox_limit(1)).await;
+    let send_twice = async |tx: mnemon::Transaction| {
+        let fail = async |tx| {
+            program.journals.send_in(&tx, "a", vec![Append(1)]).await?;
+            Err::<(), _>(Error::InsideHandler)
+        };
+        assert_eq!(tx.nested(fail).await, Err(Error::InsideHandler));
+        program.journals.send_in(&tx, "a", vec![Append(2)]).await
+    };
+    assert_eq!(program.node.transaction(send_twice).await, Ok(()));
+    program.until_stored("a", &[2]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_supervisor_stops_the_process_of_a_key() {
     let (program, _) = Program::alone(|builder| builder.idle_timeout(Duration::from_hours(1))).await;
     program.call("a", []).await.unwrap();
