@@ -42,7 +42,7 @@ impl EncodedBody {
         }
     }
 
-    /// Like `of`, for a commit or fill with its [pipeline](crate::entry::ProposalHead::pipeline).
+    /// Like `of`, for a body with its [pipeline](crate::entry::ProposalHead::pipeline).
     pub(crate) fn in_pipeline(pipeline: Option<u64>, body: &impl Serialize) -> Result<Self, StoreError> {
         match pipeline {
             Some(pipeline) => Self::of(&(IN_PIPELINE, pipeline, body)),
@@ -66,7 +66,7 @@ impl EncodedBody {
 
     /// Whether this is `Body::Commit` or `Body::Fill`.
     pub(crate) fn is_commit(&self) -> bool {
-        matches!(self.0.first().copied(), Some(COMMIT | FILL | IN_PIPELINE))
+        matches!(split_pipeline(&self.0).1.first().copied(), Some(COMMIT | FILL))
     }
 }
 

@@ -188,6 +188,9 @@ pub(crate) struct ProposalHead {
     pub(crate) pipeline: Option<u64>,
 }
 
+/// The pipeline of a `Redefine`. No client has this number.
+pub(crate) const SCHEMA_PIPELINE: u64 = u64::MAX;
+
 impl<'a> DecodedEntry<'a> {
     /// Reads an [`Entry`].
     pub(crate) fn of(bytes: &'a [u8]) -> Result<Self, StoreError> {

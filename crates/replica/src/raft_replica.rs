@@ -23,7 +23,7 @@ use tokio::sync::{oneshot, watch};
 use crate::directory::Membership;
 use crate::encoded_body::EncodedBody;
 use crate::engine::{Driver, Input, Links};
-use crate::entry::Body;
+use crate::entry::{Body, SCHEMA_PIPELINE};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
@@ -353,7 +353,9 @@ impl RaftReplica {
         made_at: u64,
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
-        let answer = self.shared.queue(made_at, body)?;
+        let is_redefinition = matches!(body, Body::Guarded(GuardedChange::Redefine { .. }));
+        let pipeline = if is_redefinition { self.pipeline(SCHEMA_PIPELINE) } else { None };
+        let answer = self.shared.queue_in_pipeline(made_at, pipeline, body)?;
         self.send_input(Input::CheckForWork);
         Ok(answer)
     }

@@ -1,8 +1,8 @@
 //! The proposals that wait for the locks of two-phase commits.
 //!
 //! The queue is part of the replicated state, so all nodes are served in log order, and a caller sees only a delay.
-//! Invariants: a proposal never overtakes an earlier one that conflicts with it. The commits of one pipeline on one
-//! table keep their order.
+//! Invariants: a proposal never overtakes an earlier one that conflicts with it, except that a commit overtakes lock
+//! requests, and a redefinition overtakes both. The commits of one pipeline on one table keep their order.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::lock_table::LockTable;
 use super::transactions::Transactions;
 use super::{Effects, StateMachine};
 use crate::encoded_body::{EncodedBody, split_pipeline};
-use crate::entry::{Body, DecodedBody, ProposalHead, Proposer, decode};
+use crate::entry::{Body, DecodedBody, ProposalHead, Proposer, SCHEMA_PIPELINE, decode};
 use crate::proposals::Answer;
 
 const MAX_PROPOSALS: usize = 1 << 16;
@@ -26,6 +26,9 @@ pub(super) struct LockQueue {
     waiting: Vec<Waiting>,
     #[serde(skip)]
     claims: LockTable,
+    /// Those of `claims` that do not belong to lock requests.
+    #[serde(skip)]
+    commit_claims: LockTable,
     /// The pipelines that have a commit waiting, by table.
     #[serde(skip)]
     pipelines: BTreeSet<(TableId, Proposer, Option<u64>)>,
@@ -55,11 +58,21 @@ impl Waiting {
     fn is_pipelined(&self) -> bool {
         self.lock.is_none() && self.head.pipeline != Some(0)
     }
+
+    /// Whether the proposal need not wait for lock requests. It cannot delay them, because it holds nothing once it is
+    /// applied. Only proposals of format level 18 name a pipeline, and older ones must be applied as older nodes apply
+    /// them.
+    fn overtakes_lock_requests(&self) -> bool {
+        self.head.pipeline.is_some()
+    }
 }
 
 impl LockQueue {
     fn push(&mut self, waiting: Waiting) {
         self.claims.insert(&waiting.claims);
+        if waiting.lock.is_none() {
+            self.commit_claims.insert(&waiting.claims);
+        }
         if waiting.is_pipelined() {
             let ProposalHead { proposer, pipeline, .. } = waiting.head;
             self.pipelines
@@ -72,9 +85,15 @@ impl LockQueue {
     fn must_wait(&self, held: &LockTable, new: &Waiting) -> bool {
         let has =
             |claim: &Claim, pipeline| self.pipelines.contains(&(claim.table, new.head.proposer, pipeline));
-        held.conflict(&new.claims).or_else(|| self.conflict(&new.claims)).is_some()
+        let earlier = if new.overtakes_lock_requests() { &self.commit_claims } else { &self.claims };
+        held.conflict(&new.claims).or_else(|| earlier.conflict(&new.claims)).is_some()
             || new.is_pipelined()
                 && new.claims.iter().any(|claim| has(claim, new.head.pipeline) || has(claim, None))
+    }
+
+    /// Whether a commit is queued behind a lock request that it may overtake.
+    fn has_overtaking_commit(&self) -> bool {
+        self.waiting.iter().skip_while(|of| of.lock.is_none()).any(Waiting::overtakes_lock_requests)
     }
 
     /// Restores the fields that snapshots omit.
@@ -119,6 +138,14 @@ impl LockQueue {
 }
 
 impl Transactions {
+    fn must_wait(&self, new: &Waiting) -> bool {
+        // A redefinition blocks all later writes to its table, so it waits only for the commits that must not fail.
+        if new.head.pipeline == Some(SCHEMA_PIPELINE) {
+            return new.claims.iter().any(|claim| self.has_prepared(claim.table));
+        }
+        self.queue.must_wait(&self.locks, new)
+    }
+
     /// Queues a proposal that needs locked rows. Returns `None` if it can be applied now.
     #[inline]
     pub(super) fn queue_if_locked(
@@ -155,7 +182,7 @@ impl Transactions {
             _ => return Ok(None),
         };
         let waiting = Waiting { head, index, claims, lock, is_cancelled: false, body: Vec::new() };
-        if !self.queue.must_wait(&self.locks, &waiting) {
+        if !self.must_wait(&waiting) {
             return Ok(None);
         }
         if self.queue.waiting.len() >= MAX_PROPOSALS || self.queue.bytes >= MAX_BYTES {
@@ -178,15 +205,30 @@ impl StateMachine {
         if !self.transactions.queue.has_changed {
             return Ok(());
         }
+        if self.transactions.queue.has_overtaking_commit() {
+            self.run_queue_once(to, index, own, results, |waiting| waiting.lock.is_none())?;
+        }
+        self.run_queue_once(to, index, own, results, |_| true)
+    }
+
+    /// Goes through the queue in order, and applies the proposals that need not wait and are `eligible`.
+    fn run_queue_once(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        own: Proposer,
+        results: &mut Vec<(u64, Answer)>,
+        eligible: fn(&Waiting) -> bool,
+    ) -> Result<(), StoreError> {
         for waiting in std::mem::take(&mut self.transactions.queue).waiting {
             let is_own = waiting.head.proposer == own;
             let is_replaced = |table: &TableId| self.guards.creation_index(*table) > waiting.index;
-            let must_wait = self.transactions.queue.must_wait(&self.transactions.locks, &waiting);
+            let must_wait = self.transactions.must_wait(&waiting);
             let answer = if waiting.is_cancelled && (must_wait || waiting.lock.is_some()) {
                 Answer::Failed(StoreError::lock_timeout())
             } else if let Some(table) = waiting.claims.tables().into_iter().find(is_replaced) {
                 Answer::Failed(StoreError::NoTable(table))
-            } else if must_wait {
+            } else if must_wait || !eligible(&waiting) {
                 self.transactions.queue.push(waiting);
                 continue;
             } else {

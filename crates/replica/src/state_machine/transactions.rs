@@ -71,6 +71,11 @@ impl Transactions {
         self.holders.get(&id).is_some_and(|holder| holder.prepared.is_some())
     }
 
+    /// Whether a prepared transaction has locked any rows of this table.
+    pub(super) fn has_prepared(&self, table: TableId) -> bool {
+        self.holders.values().any(|of| of.prepared.is_some() && of.claims.tables().contains(&table))
+    }
+
     /// Whether all prepared and queued commits together are quick to apply.
     pub(crate) fn is_small(&self) -> bool {
         let prepared = self.holders.values().filter_map(|holder| holder.prepared.as_ref());

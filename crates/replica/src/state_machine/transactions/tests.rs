@@ -6,7 +6,7 @@ use mnemon_store::{
 };
 
 use super::*;
-use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, decode, encode};
+use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, SCHEMA_PIPELINE, decode, encode};
 use crate::proposals::Answer;
 use crate::shared::Shared;
 
@@ -155,6 +155,42 @@ fn only_its_own_pipeline_waits_behind_a_locked_row() {
     assert_eq!(["own", "other", "alone"].map(|key| group.value(key)), ["", "x", "x"]);
     group.step(resolve(1, true)).unwrap();
     assert_eq!(["k", "own"].map(|key| group.value(key)), ["abb", "x"]);
+}
+
+#[test]
+fn a_commit_waits_for_held_locks_but_not_for_requested_ones() {
+    // A commit without a pipeline is from an older format level.
+    for (pipeline, overtakes) in [(Some(0), true), (None, false)] {
+        let mut group = Group::new();
+        group.step(prepare(1, &append("k", "a"))).unwrap();
+        group.propose(Body::Transaction(lock_table(2)));
+        for key in ["free", "k"] {
+            group.propose_in(pipeline, Body::Commit(append(key, "b")));
+        }
+        assert_eq!(group.value("free") == "b", overtakes);
+        group.machine.transactions = decode(&encode(&group.machine.transactions).unwrap()).unwrap();
+        group.machine.transactions.rebuild_locks();
+        group.step(resolve(1, true)).unwrap();
+        assert_eq!(group.value("k") == "ab", overtakes);
+        assert_eq!(group.step(Step::Unlock(id(2))), Ok(true));
+        assert_eq!(["free", "k"].map(|key| group.value(key)), ["b", "ab"]);
+    }
+}
+
+#[test]
+fn a_redefinition_waits_only_for_prepared_transactions() {
+    let mut group = Group::new();
+    group.step(Step::Lock(id(1), Claims::of(&append("j", "a")))).unwrap();
+    group.step(prepare(2, &append("k", "a"))).unwrap();
+    group.propose(Body::Transaction(lock_table(3)));
+    let (expected, definition, indexes) = Default::default();
+    let change = GuardedChange::Redefine { table: TABLE, expected, definition, indexes };
+    let number = group.propose_in(Some(SCHEMA_PIPELINE), Body::Guarded(change));
+    assert!(matches!(group.answers[&number], Answer::Queued));
+    group.step(resolve(2, true)).unwrap();
+    assert!(matches!(group.answers[&number], Answer::Schema(Ok(()))));
+    group.propose_in(Some(0), Body::Commit(append("k", "b")));
+    assert_eq!(group.value("k"), "ab");
 }
 
 #[test]
