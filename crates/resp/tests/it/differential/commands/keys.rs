@@ -3,7 +3,7 @@
 use super::{BIT_KEYS, Command, KEYS, LARGE, Random, words};
 
 /// The keys used for float increments.
-const FLOAT_KEYS: [&str; 4] = ["k0", "k1", "k2", "h0"];
+pub(super) const FLOAT_KEYS: [&str; 4] = ["k0", "k1", "k2", "h0"];
 
 impl Random {
     /// Two keys between which values may be moved: either both or neither are used for float increments.

@@ -1,5 +1,6 @@
 //! Scripts: a fixed set, and wrappers that call any other command.
 
+use super::keys::FLOAT_KEYS;
 use super::{Command, Random};
 
 /// Scripts that call the command in their arguments.
@@ -52,7 +53,10 @@ impl Random {
             return command;
         }
         let mut command = words(&["EVAL", self.pick(&SCRIPTS), "2"]);
-        command.extend([self.key(), self.key(), self.value()]);
+        let mut keys = [self.key(), self.key()];
+        // One script renames the first key, which must not give a long number to a key with float increments.
+        keys.sort_by_key(|key| !FLOAT_KEYS.iter().any(|float| float.as_bytes() == key));
+        command.extend(keys.into_iter().chain([self.value()]));
         command
     }
 }
