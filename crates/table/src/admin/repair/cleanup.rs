@@ -13,23 +13,22 @@ use mnemon_store::{Fence, Group, GuardedChange, StoreError, TableId};
 use tokio::time::timeout;
 
 use crate::admin::Admin;
-use crate::directory::claims;
+use crate::directory::{Groups, claims};
 use crate::error::TableError;
 
 /// How long a round waits for a replica before it leaves that group to the next round.
 const CATCH_UP_WITHIN: Duration = Duration::from_millis(200);
 
 impl Admin {
-    /// Runs one round of cleanup in the groups that this node leads. Call it several times per second on every
-    /// node of a cluster. A step that fails is retried in the next round.
+    /// Runs one round of cleanup. Call it several times per second on every node of a cluster. A step that fails is
+    /// retried in the next round.
     pub fn clean_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let groups = self.groups();
             let Some(main) = groups.first() else { return };
             groups.iter().for_each(|group| group.release_abandoned());
-            let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
             let mut lifts = Vec::new();
-            for group in led() {
+            for group in groups.iter().skip(1).filter(|group| group.deletes_expired()) {
                 for (table, fence) in group.fences() {
                     lifts.push(lift_if_aborted(&**main, &**group, table, fence));
                 }
@@ -50,25 +49,32 @@ impl Admin {
             }
             self.repair_ram_placeholders().await;
             forget_settled_departures(self).await;
-            let mut suspects = BTreeMap::new();
-            for (number, name, table) in self.directory().unreferenced_tables() {
-                let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
-                // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
-                // group does not know may hold the only copy of its rows. So unless the table was moved or
-                // dropped, it is kept until its name is reused in this group.
-                let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
-                if was_moved || self.directory().has_departed(number, &name) {
-                    suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
-                }
-            }
-            for (number, (group, names)) in suspects {
-                // Wait for the other nodes, which keep reading the old rows until they have applied the move.
-                self.groups().wait_for_nodes().await;
-                if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
-                    tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
-                }
-            }
+            self.drop_departed(&groups).await;
         })
+    }
+
+    /// Deletes the old rows of the tables that were moved or dropped.
+    async fn drop_departed(&self, groups: &Groups) {
+        let mut suspects = BTreeMap::new();
+        for (number, name, table) in self.directory().unreferenced_tables() {
+            if let Some(group) = groups.iter().skip(1).find(|group| group.store().copy(table).is_ok())
+                && should_delete(&**group, table, self.directory().has_departed(number, &name))
+            {
+                suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+            }
+        }
+        if suspects.is_empty() {
+            return;
+        }
+        // Wait for the other nodes, which keep reading the old rows until they have applied the move.
+        groups.wait_for_nodes().await;
+        for (number, (group, names)) in suspects {
+            if (group.deletes_expired() || is_current(&**group).await)
+                && let Err(cause) = self.drop_orphans((number, group), &names, None).await
+            {
+                tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
+            }
+        }
     }
 
     /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a
@@ -107,6 +113,24 @@ impl Admin {
     }
 }
 
+/// Whether this node should try to delete a table that no placeholder refers to.
+///
+/// Forced recovery (`recover`) can lose entries of the main group's log, so a table that the main group does not know
+/// may hold the only copy of its rows. Unless it was moved or dropped, it is kept until its name is reused in its group.
+fn should_delete(group: &dyn Group, table: TableId, has_seen_departure: bool) -> bool {
+    let is_leader = group.deletes_expired();
+    if group.fences().iter().any(|(fenced, _)| *fenced == table) {
+        return is_leader;
+    }
+    // A follower acts too, because the leader may have restarted or joined since the departure.
+    has_seen_departure && (is_leader || group.holders().leader.is_some())
+}
+
+/// Whether a replica catches up with its group soon enough for this round.
+async fn is_current(replica: &dyn Group) -> bool {
+    matches!(timeout(CATCH_UP_WITHIN, replica.read()).await, Ok(Ok(())))
+}
+
 /// Lifts the fence on a table's rows if the switch was aborted, that is, if the main group has lifted its own
 /// fence without switching to the new table.
 pub(in crate::admin) async fn lift_if_aborted(
@@ -133,13 +157,13 @@ pub(in crate::admin) async fn lift_if_aborted(
 /// and may then be the one that has to delete them.
 async fn forget_settled_departures(admin: &Admin) {
     let Some(cluster) = admin.router.cluster() else { return };
-    let is_current = async |group| match cluster.replica(group) {
-        Some(replica) => matches!(timeout(CATCH_UP_WITHIN, replica.read()).await, Ok(Ok(()))),
+    let is_up_to_date = async |group| match cluster.replica(group) {
+        Some(replica) => is_current(&*replica).await,
         None => !cluster.is_to_be_here(group),
     };
     let mut settled = admin.directory().settled_departures();
     let groups = BTreeSet::from_iter(settled.iter().map(|(group, _)| *group));
-    let checks = groups.into_iter().map(async |group| is_current(group).await.then_some(group));
+    let checks = groups.into_iter().map(async |group| is_up_to_date(group).await.then_some(group));
     let current = BTreeSet::from_iter(join_all(checks).await.into_iter().flatten());
     settled.retain(|(group, _)| current.contains(group));
     if !settled.is_empty() {
