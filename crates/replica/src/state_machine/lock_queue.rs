@@ -1,8 +1,8 @@
 //! The proposals that wait for the locks of two-phase commits.
 //!
 //! The queue is part of the replicated state, so all nodes are served in log order, and a caller sees only a delay.
-//! Invariants: a proposal never overtakes an earlier one that conflicts with it, except that a commit overtakes lock
-//! requests, and a redefinition overtakes both. The commits of one pipeline on one table keep their order.
+//! Invariants: a proposal never overtakes an earlier one that conflicts with it, except that commits and
+//! redefinitions overtake lock requests. The commits of one pipeline on one table keep their order.
 
 use std::collections::BTreeSet;
 
@@ -139,9 +139,11 @@ impl LockQueue {
 
 impl Transactions {
     fn must_wait(&self, new: &Waiting) -> bool {
-        // A redefinition blocks all later writes to its table, so it waits only for the commits that must not fail.
+        // A redefinition blocks all later writes to its table, so it waits only for the commits that will not be
+        // checked against the new definition.
         if new.head.pipeline == Some(SCHEMA_PIPELINE) {
-            return new.claims.iter().any(|claim| self.has_prepared(claim.table));
+            return new.claims.iter().any(|claim| self.has_prepared(claim.table))
+                || self.queue.commit_claims.conflict(&new.claims).is_some();
         }
         self.queue.must_wait(&self.locks, new)
     }

@@ -177,20 +177,37 @@ fn a_commit_waits_for_held_locks_but_not_for_requested_ones() {
     }
 }
 
+fn redefine(group: &mut Group) -> u64 {
+    let (expected, definition, indexes) = Default::default();
+    let change = GuardedChange::Redefine { table: TABLE, expected, definition, indexes };
+    group.propose_in(Some(SCHEMA_PIPELINE), Body::Guarded(change))
+}
+
 #[test]
-fn a_redefinition_waits_only_for_prepared_transactions() {
+fn a_redefinition_waits_for_prepared_transactions_but_not_for_locks() {
     let mut group = Group::new();
     group.step(Step::Lock(id(1), Claims::of(&append("j", "a")))).unwrap();
     group.step(prepare(2, &append("k", "a"))).unwrap();
     group.propose(Body::Transaction(lock_table(3)));
-    let (expected, definition, indexes) = Default::default();
-    let change = GuardedChange::Redefine { table: TABLE, expected, definition, indexes };
-    let number = group.propose_in(Some(SCHEMA_PIPELINE), Body::Guarded(change));
+    let number = redefine(&mut group);
     assert!(matches!(group.answers[&number], Answer::Queued));
     group.step(resolve(2, true)).unwrap();
     assert!(matches!(group.answers[&number], Answer::Schema(Ok(()))));
     group.propose_in(Some(0), Body::Commit(append("k", "b")));
     assert_eq!(group.value("k"), "ab");
+}
+
+#[test]
+fn a_redefinition_does_not_overtake_a_queued_write() {
+    let mut group = Group::new();
+    group.step(Step::Lock(id(1), Claims::of(&append("k", "a")))).unwrap();
+    group.propose(Body::Transaction(lock_table(2)));
+    group.propose_in(Some(0), Body::Commit(append("k", "b")));
+    let number = redefine(&mut group);
+    assert!(matches!(group.answers[&number], Answer::Queued));
+    assert_eq!(group.step(Step::Unlock(id(1))), Ok(true));
+    assert!(matches!(group.answers[&number], Answer::Schema(Ok(()))));
+    assert_eq!(group.value("k"), "b");
 }
 
 #[test]
