@@ -28,6 +28,9 @@ use crate::error::TableError;
 use crate::router::row_transfer::random_number;
 
 const RENEW_EVERY: Duration = Duration::from_millis(300);
+/// How long a transaction holds locks in one group while it waits for those in others. The writes that wait for it must
+/// not reach [`LOCK_WAIT`](super::LOCK_WAIT).
+const LOCK_OTHERS_WITHIN: Duration = Duration::from_secs(2);
 /// How long the reply waits for this node's replicas to apply their prepared parts, which lets the caller's dirty reads
 /// see them. Forwarded reads wait for prepared writes on their replica.
 pub(super) const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
@@ -94,6 +97,9 @@ impl Coordinator {
     }
 
     /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
+    ///
+    /// # Errors
+    /// `Conflict` if the later groups take too long, `NoQuorum`.
     pub(crate) async fn lock(catalog: Arc<Catalog>, rows: Vec<RowLock>) -> Result<Self, TableError> {
         let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<u32, Vec<RowLock>>::new());
         for row in rows {
@@ -108,14 +114,23 @@ impl Coordinator {
             );
             try_join_all(barriers).await.map_err(before_decision)?;
         }
-        for (group, rows) in by_group {
-            this.involve(group);
-            Wait::Lock
-                .during(this.catalog.ask_group(group, Request::Lock(this.id, rows)))
-                .await
-                .map_err(before_decision)?;
+        if let Some((first, rows)) = by_group.pop_first() {
+            this.lock_in(first, rows).await?;
         }
+        let others = async {
+            for (group, rows) in by_group {
+                this.lock_in(group, rows).await?;
+            }
+            Ok(())
+        };
+        timeout(LOCK_OTHERS_WITHIN, others).await.unwrap_or(Err(TableError::Conflict))?;
         Ok(this)
+    }
+
+    async fn lock_in(&mut self, group: u32, rows: Vec<RowLock>) -> Result<(), TableError> {
+        self.involve(group);
+        let locking = self.catalog.ask_group(group, Request::Lock(self.id, rows));
+        Wait::Lock.during(locking).await.map(drop).map_err(before_decision)
     }
 
     /// Releases the locks, and returns whether all of them were still held.
