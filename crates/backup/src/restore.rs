@@ -301,7 +301,15 @@ impl<R: Read> Run<'_, R> {
         action: &Action,
     ) -> Result<u64, BackupError> {
         let (mut count, mut rekeying) = (0, action.rekeying(table));
-        while let Some(rows) = self.next_rows(table, action, &mut rekeying, count)? {
+        loop {
+            let rows = match self.next_rows(table, action, &mut rekeying, count) {
+                Ok(Some(rows)) => rows,
+                Ok(None) => break,
+                Err(cause) => {
+                    replacement.abandon().await;
+                    return Err(cause);
+                }
+            };
             count += rows.len() as u64;
             if !replacement.put(rows).await {
                 break;

@@ -47,6 +47,7 @@ async fn an_interrupted_restore_leaves_a_table_unchanged() {
             table.write(&(2, 9)).await.unwrap();
             restore_from(&nodes[1], &file, &plan, true).await;
             assert_eq!(values().await, [Some((1, 9)), Some((2, 9))], "{plan:?}");
+            assert!(nodes[1].changes().is_empty(), "{plan:?}");
             restore_from(&nodes[1], &file, &plan, false).await;
             assert_eq!(values().await, [Some((1, 0)), other], "{plan:?}");
         }

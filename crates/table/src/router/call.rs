@@ -42,7 +42,7 @@ pub trait Call: Send + Sync {
         false
     }
 
-    /// Whether the call reads records under any schema, so that it can wait for a schema change to end.
+    /// Whether the call is valid under any schema, so that it can wait for a schema change to end.
     fn outlasts_schema_change(&self) -> bool {
         false
     }

@@ -125,6 +125,12 @@ impl RowReplacement {
         self.batches.send(Some(rows)).await.is_ok()
     }
 
+    /// Leaves the table unchanged. Unlike dropping, this waits for the end of the job, which may block writes.
+    pub async fn abandon(self) {
+        drop(self.batches);
+        drop(self.task.await);
+    }
+
     /// Switches the table to the new rows.
     ///
     /// # Errors

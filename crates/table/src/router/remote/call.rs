@@ -181,7 +181,8 @@ impl Call for TableCall {
     }
 
     fn outlasts_schema_change(&self) -> bool {
-        matches!(*self.request, Request::Read(_) | Request::RecordsAfter(..))
+        // A staging session can meet the fence of the previous job, which is lifted after that job has ended.
+        matches!(*self.request, Request::Read(_) | Request::RecordsAfter(..) | Request::OpenStaging(_))
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {
