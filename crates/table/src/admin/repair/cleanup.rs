@@ -49,32 +49,8 @@ impl Admin {
             }
             self.repair_ram_placeholders().await;
             forget_settled_departures(self).await;
-            self.drop_departed(&groups).await;
+            drop_departed(self, &groups).await;
         })
-    }
-
-    /// Deletes the old rows of the tables that were moved or dropped.
-    async fn drop_departed(&self, groups: &Groups) {
-        let mut suspects = BTreeMap::new();
-        for (number, name, table) in self.directory().unreferenced_tables() {
-            if let Some(group) = groups.iter().skip(1).find(|group| group.store().copy(table).is_ok())
-                && should_delete(&**group, table, self.directory().has_departed(number, &name))
-            {
-                suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
-            }
-        }
-        if suspects.is_empty() {
-            return;
-        }
-        // Wait for the other nodes, which keep reading the old rows until they have applied the move.
-        groups.wait_for_nodes().await;
-        for (number, (group, names)) in suspects {
-            if (group.deletes_expired() || is_current(&**group).await)
-                && let Err(cause) = self.drop_orphans((number, group), &names, None).await
-            {
-                tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
-            }
-        }
     }
 
     /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a
@@ -110,6 +86,30 @@ impl Admin {
             }
         }
         Ok(())
+    }
+}
+
+/// Deletes the old rows of the tables that were moved or dropped.
+async fn drop_departed(admin: &Admin, groups: &Groups) {
+    let mut suspects = BTreeMap::new();
+    for (number, name, table) in admin.directory().unreferenced_tables() {
+        if let Some(group) = groups.iter().skip(1).find(|group| group.store().copy(table).is_ok())
+            && should_delete(&**group, table, admin.directory().has_departed(number, &name))
+        {
+            suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+        }
+    }
+    if suspects.is_empty() {
+        return;
+    }
+    // Wait for the other nodes, which keep reading the old rows until they have applied the move.
+    groups.wait_for_nodes().await;
+    for (number, (group, names)) in suspects {
+        if (group.deletes_expired() || is_current(&**group).await)
+            && let Err(cause) = admin.drop_orphans((number, group), &names, None).await
+        {
+            tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
+        }
     }
 }
 

@@ -28,9 +28,9 @@ use crate::error::TableError;
 use crate::router::row_transfer::random_number;
 
 const RENEW_EVERY: Duration = Duration::from_millis(300);
-/// How long a transaction holds locks in one group while it waits for those in others. The writes that wait for it must
-/// not reach [`LOCK_WAIT`](super::LOCK_WAIT).
-const LOCK_OTHERS_WITHIN: Duration = Duration::from_secs(2);
+/// How long a transaction that holds locks waits for those in its next group. The writes that wait for it should not
+/// reach [`LOCK_WAIT`](super::LOCK_WAIT). A limit on the total would exclude transactions over many slow groups.
+const NEXT_LOCK_WITHIN: Duration = Duration::from_secs(2);
 /// How long the reply waits for this node's replicas to apply their prepared parts, which lets the caller's dirty reads
 /// see them. Forwarded reads wait for prepared writes on their replica.
 pub(super) const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
@@ -99,7 +99,7 @@ impl Coordinator {
     /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
     ///
     /// # Errors
-    /// `Conflict` if the later groups take too long, `NoQuorum`.
+    /// `Conflict` if a later group takes too long, `NoQuorum`.
     pub(crate) async fn lock(catalog: Arc<Catalog>, rows: Vec<RowLock>) -> Result<Self, TableError> {
         let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<u32, Vec<RowLock>>::new());
         for row in rows {
@@ -117,13 +117,11 @@ impl Coordinator {
         if let Some((first, rows)) = by_group.pop_first() {
             this.lock_in(first, rows).await?;
         }
-        let others = async {
-            for (group, rows) in by_group {
-                this.lock_in(group, rows).await?;
-            }
-            Ok(())
-        };
-        timeout(LOCK_OTHERS_WITHIN, others).await.unwrap_or(Err(TableError::Conflict))?;
+        for (group, rows) in by_group {
+            timeout(NEXT_LOCK_WITHIN, this.lock_in(group, rows))
+                .await
+                .unwrap_or(Err(TableError::Conflict))?;
+        }
         Ok(this)
     }
 
