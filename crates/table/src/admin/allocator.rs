@@ -29,6 +29,8 @@ pub trait GroupAllocator: ClusterView {
     /// them can be reached.
     fn await_rows(&self, group: u32) -> Placing<()>;
 
+    /// Fails with `NoQuorum` if a group should have several voters, but has formed with only one.
+    fn check_redundant(&self, group: u32) -> Placing<()>;
     /// This node's replica of the main group, while it is running.
     fn job_log(&self) -> Option<Arc<dyn JobLog>>;
 }

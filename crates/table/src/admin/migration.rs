@@ -92,6 +92,12 @@ struct Round {
 impl<'m> Migration<'m> {
     /// Runs the steps before the switch. Also returns the number of records in the first round.
     async fn fill(&self, mut copying: Copying<'m>) -> Result<(Copying<'m>, u64), TableError> {
+        if self.before.placement().has_several_copies() {
+            // A group forms without the nodes that are down. After the switch, one crash could then lose all rows.
+            for group in copying.target.groups(self.admin) {
+                self.admin.allocator(self.before.name())?.check_redundant(group).await?;
+            }
+        }
         let mut restarts = 0;
         loop {
             match self.copy(&mut copying).await {

@@ -1,5 +1,7 @@
 //! Writes rows to the target of a migration, in commits of bounded size.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 use mnemon_store::collection::End;
 use mnemon_store::op::ListStep;
@@ -7,6 +9,7 @@ use mnemon_store::{Cause, Commit, Expiry, Op, Row, TableOp, When, row_image};
 
 use super::fencing::MoveFence;
 use super::staging::Staging;
+use crate::admin::Admin;
 use crate::admin::backup::bulk_load::{BulkLoad, put_row};
 use crate::admin::lifecycle::partitions::NewPartitions;
 use crate::error::TableError;
@@ -31,6 +34,17 @@ pub(in crate::admin) enum Target<'c> {
 }
 
 impl Target<'_> {
+    /// The groups that were chosen for the new rows.
+    pub(super) fn groups(&self, admin: &Admin) -> BTreeSet<u32> {
+        match self {
+            Self::Table(load) => admin.router.group_of_id(load.table().id()).into_iter().collect(),
+            Self::Partitions(partitions) => {
+                partitions.destinations.iter().filter_map(|to| admin.directory().raft_group(to)).collect()
+            }
+            Self::Staged(_) => BTreeSet::new(),
+        }
+    }
+
     /// Applies changes, each of which has another key.
     pub(super) async fn write(&mut self, source: &Table, changes: &[RowChange]) -> Result<(), TableError> {
         if changes.iter().any(|change| matches!(change, RowChange::Put(row) if row.has_field_expiry())) {
