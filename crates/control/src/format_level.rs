@@ -82,9 +82,11 @@ impl FormatLevel {
     pub const EXPLICIT_LOCKS: Self = Self(18);
     /// Adds the protection of a table.
     pub const PROTECTED_TABLES: Self = Self(18);
+    /// Adds the settings that a cluster stores for all its nodes, such as the default placement.
+    pub const SAFE_DEFAULTS: Self = Self(19);
 
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(18);
+    pub const NEWEST: Self = Self(19);
 }
 
 impl Default for FormatLevel {
