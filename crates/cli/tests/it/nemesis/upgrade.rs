@@ -20,7 +20,7 @@ use super::{checks, concurrently, operations, run_under_load};
 use crate::data::kept_place;
 use crate::process::{binary, program, serving};
 
-const RELEASED_LEVEL: u16 = 17;
+const RELEASED_LEVEL: u16 = 18;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Version {
