@@ -1,8 +1,12 @@
 //! The data directories and backups of clusters that released versions have written keep every row.
 
+mod commit_160b4ca2;
 mod commit_6a8ab51;
 mod commit_a1d9499a;
 mod rows;
+mod tables;
+#[cfg(target_os = "linux")]
+mod writer;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

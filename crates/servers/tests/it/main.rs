@@ -5,6 +5,7 @@ mod clusters;
 mod failures;
 mod journal;
 mod operations;
+mod released;
 mod rollouts;
 mod timers;
 

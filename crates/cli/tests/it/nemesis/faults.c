@@ -1,11 +1,14 @@
-// Preloaded into a node by its test: a system clock that is wrong, a disk that syncs slowly, and a suspend.
+// Preloaded into a node by its test: a system clock that is wrong, a disk that syncs slowly or is nearly full, and a suspend.
 //
-// All read their numbers from the file that NEMESIS_FAULTS names: three integers of eight bytes, which the test may change at any time.
+// All read their numbers from the file that NEMESIS_FAULTS names: four integers of eight bytes, which the test may change at any time.
 
 #define _GNU_SOURCE
+#include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -15,6 +18,7 @@ struct faults {
   int64_t clock_ahead_s;
   int64_t sync_lasts_ms;
   int64_t suspended_ms;
+  int64_t max_checkpoint_bytes;
 };
 
 static const struct faults none;
@@ -57,4 +61,19 @@ int fdatasync(int file) {
 int fsync(int file) {
   be_slow();
   return (int)syscall(SYS_fsync, file);
+}
+
+static int is_checkpoint(int file) {
+  char link[32], path[4096] = {0};
+  snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+  return readlink(link, path, sizeof path - 1) > 0 && strstr(path, ".ckp");
+}
+
+ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t offset) {
+  int64_t limit = faults->max_checkpoint_bytes;
+  if (limit > 0 && offset + (int64_t)length > limit && is_checkpoint(file)) {
+    errno = ENOSPC;
+    return -1;
+  }
+  return syscall(SYS_pwrite64, file, bytes, length, offset);
 }

@@ -47,7 +47,7 @@ impl Machine {
     /// Creates the machine for the node with this data directory, before the node starts.
     pub(crate) fn new(data: &Path) -> Self {
         let numbers = File::create(numbers(data)).expect("the tests' directory can be written");
-        numbers.set_len(24).expect("the tests' directory can be written");
+        numbers.set_len(32).expect("the tests' directory can be written");
         Self(numbers)
     }
 
@@ -63,6 +63,11 @@ impl Machine {
     /// Removes this time from `CLOCK_MONOTONIC`, as a suspend does. The node must have been stopped for at least as long.
     pub(crate) fn set_suspended(&self, suspended_ms: i64) {
         self.0.write_all_at(&suspended_ms.to_ne_bytes(), 16).expect("the tests' directory can be written");
+    }
+
+    /// Reports a full disk for every checkpoint file that would exceed this size.
+    pub(crate) fn limit_checkpoints(&self, max_bytes: i64) {
+        self.0.write_all_at(&max_bytes.to_ne_bytes(), 24).expect("the tests' directory can be written");
     }
 }
 
