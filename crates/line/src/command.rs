@@ -42,6 +42,13 @@ impl<'a> Command<'a> {
     }
 }
 
+/// Whether a line that is no command belongs to an HTTP request. Any web page can send one, with commands in its body.
+pub(crate) fn is_http(line: &[u8]) -> bool {
+    let starts_with =
+        |word: &[u8]| line.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    starts_with(b"POST ") || starts_with(b"Host:")
+}
+
 /// Whether `byte` is ASCII white space, including the vertical tab.
 pub(crate) fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | 0x0b | 0x0c)

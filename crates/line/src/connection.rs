@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::bucket::BucketError;
 use crate::buckets::{Buckets, CreateError};
-use crate::command::Command;
+use crate::command::{Command, is_http};
 use crate::feed::{Change, Feed};
 use crate::framing::Lines;
 use crate::server::Limits;
@@ -88,6 +88,10 @@ impl Connection {
             };
             let Some(line) = line else { return NextStep::Continue };
             let Some(command) = Command::parse(line) else {
+                if is_http(line) {
+                    tracing::warn!("the line port received an HTTP request; disconnecting the client");
+                    return NextStep::Close;
+                }
                 self.out.extend_from_slice(b"UNKNOWN COMMAND\r\n");
                 continue;
             };

@@ -112,3 +112,16 @@ async fn an_unfinished_line_is_not_carried_out() {
     let mut client = Client::of(&server).await;
     client.say("GET b k", "\r\nOK\r\n").await;
 }
+
+#[tokio::test]
+async fn an_http_request_closes_the_connection_before_its_body_is_read() {
+    let (_system, server) = server(|_| {}).await;
+    let mut client = Client::of(&server).await;
+    client.say("CREATE shopping", "OK\r\n").await;
+    for (method, answer) in [("POST", ""), ("PUT", "UNKNOWN COMMAND\r\n"), ("GET", "NOT FOUND\r\n")] {
+        let mut browser = Client::of(&server).await;
+        browser.say(&format!("{method} / HTTP/1.1\r\nhost: shop\r\n\r\nPUT shopping eggs 0"), answer).await;
+        browser.expect_closed().await;
+    }
+    client.say("GET shopping eggs", "\r\nOK\r\n").await;
+}
