@@ -125,6 +125,14 @@ impl PartFilter<'_> {
 }
 
 impl<'a> Change<'a> {
+    /// When the value, the time to live, each element and each counter share were written.
+    pub(crate) fn timestamps(&self) -> impl Iterator<Item = HybridTimestamp> {
+        let value = self.whole.iter().filter(|whole| whole.body.is_some()).map(|whole| whole.timestamp);
+        let elements = self.elements.iter().filter(|element| element.value.is_some());
+        let shares = self.shares.iter().map(|(_, share)| share.begun);
+        value.chain([self.expiry]).chain(elements.map(|element| element.timestamp)).chain(shares)
+    }
+
     /// Builds the change for the selected parts of a key.
     pub(crate) fn of(
         table: u32,

@@ -5,11 +5,10 @@
 //! replica then deletes the key with an ordinary tombstone, which also removes it from the sender:
 //!
 //! - If the row may be evicted, this is an eviction of the whole key.
-//! - Otherwise it deletes only old parts that it has received before, or that the sender could have evicted.
+//! - Otherwise it deletes only old parts that it has [received](crate::received) before, or that the sender could have evicted.
 //!
 //! Invariant: the tombstone of a row that may not be evicted is never dropped.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mnemon_store::{Row, Victims};
@@ -20,6 +19,8 @@ use crate::change::{Change, value_of};
 use crate::eventual_replica::{EventualReplica, numbered};
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::Parts;
+use crate::messages::append;
+use crate::received::{Prefix, Received, Scattered};
 use crate::table::{Locked, Table, Tombstone};
 
 /// Younger tombstones are kept even above the limit, so that the writes of a working peer never arrive too late.
@@ -28,9 +29,8 @@ const MIN_AGE_MS: u64 = 5_000;
 /// A table's tombstone limit, and a summary of the dropped tombstones.
 #[derive(Default)]
 pub(crate) struct Horizon {
-    /// A copy of `Dropped::until`, for merges.
     until: AtomicU64,
-    dropped: Mutex<Dropped>,
+    pub(crate) received: Mutex<Received>,
     pub(crate) limit: Mutex<Option<(u64, Victims)>>,
     /// The bytes of tombstones that count towards the node's memory limit.
     pub(crate) counted_bytes: AtomicU64,
@@ -40,26 +40,26 @@ pub(crate) struct Horizon {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dropped {
     until: HybridTimestamp,
-    received: Received,
+    received: Prefix,
 }
 
-/// Writes to a table that a replica is known to have received.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Received {
-    /// Those of all nodes up to this time, including former ones.
-    pub(crate) of_all: HybridTimestamp,
-    /// Those of each node up to its time.
-    pub(crate) by_node: BTreeMap<u64, HybridTimestamp>,
+/// The horizons of a replica, by table number. Older versions send and read only a part of them.
+#[derive(Default)]
+pub(crate) struct Horizons {
+    dropped: Vec<(u32, Dropped)>,
+    scattered: Vec<(u32, Scattered)>,
 }
 
-impl Received {
-    fn has(&self, write: HybridTimestamp) -> bool {
-        write <= self.of_all || self.by_node.iter().any(|(node, until)| write.is_of(*node) && write <= *until)
+impl Horizons {
+    pub(crate) fn append_to(&self, message: Vec<u8>) -> Vec<u8> {
+        append(&self.scattered, append(&self.dropped, message))
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        let (dropped, rest) = postcard::take_from_bytes(bytes).unwrap_or_default();
+        Self { dropped, scattered: postcard::from_bytes(rest).unwrap_or_default() }
     }
 }
-
-/// The horizons of a replica, by table number.
-pub(crate) type Horizons = Vec<(u32, Dropped)>;
 
 impl Horizon {
     /// The newest timestamp of a dropped tombstone.
@@ -67,20 +67,8 @@ impl Horizon {
         HybridTimestamp::from_bits(self.until.load(Ordering::SeqCst))
     }
 
-    fn advance(&self, other: &Dropped) {
-        let mut dropped = self.dropped.lock();
-        dropped.until = dropped.until.max(other.until);
-        self.until.store(dropped.until.bits(), Ordering::SeqCst);
-        dropped.received.of_all = dropped.received.of_all.max(other.received.of_all);
-        for (node, until) in &other.received.by_node {
-            let own = dropped.received.by_node.entry(*node).or_default();
-            *own = (*own).max(*until);
-        }
-    }
-
-    /// Records the writes that were received, at a moment when none were missing.
-    pub(crate) fn record_received(&self, received: &Received) {
-        self.dropped.lock().received.clone_from(received);
+    fn advance(&self, until: HybridTimestamp) {
+        self.until.fetch_max(until.bits(), Ordering::SeqCst);
     }
 
     fn evicts_all(&self) -> bool {
@@ -120,23 +108,36 @@ impl EventualReplica {
             is_needed
         });
         let Some(&(until, _)) = dropped.last() else { return };
-        table.horizon.advance(&Dropped { until, received: Received::default() });
+        table.horizon.advance(until);
         self.peers.abandon_writes_until(until);
         table.purge_tombstones(until, may_drop);
     }
 
-    /// The horizons of the tables that have dropped tombstones.
+    /// The horizons of all tables. A peer needs the received writes even before a tombstone is dropped here, because it
+    /// never sees the rows that were overwritten or deleted.
     pub(crate) fn horizons(&self) -> Horizons {
-        let tables = self.tables.load();
-        let bounded = tables.values().filter(|table| table.horizon.until() > HybridTimestamp::ZERO);
-        bounded.map(|table| (table.number(), table.horizon.dropped.lock().clone())).collect()
+        self.record_received();
+        let mut horizons = Horizons::default();
+        for table in self.tables.load().values() {
+            let (until, is_cache) = (table.horizon.until(), table.horizon.limit.lock().is_some());
+            let received = table.horizon.received.lock();
+            horizons.dropped.push((table.number(), Dropped { until, received: received.prefix.clone() }));
+            horizons.scattered.push((table.number(), received.scattered(is_cache)));
+        }
+        horizons
     }
 
     /// Adopts the horizons of a peer whose rows this replica now has.
     pub(crate) fn adopt_horizons(&self, horizons: &Horizons) {
         let tables = self.tables.load();
-        for (number, dropped) in horizons {
-            numbered(&tables, *number).inspect(|table| table.horizon.advance(dropped));
+        for (number, scattered) in &horizons.scattered {
+            numbered(&tables, *number)
+                .inspect(|table| table.horizon.received.lock().add_scattered(scattered));
+        }
+        for (number, dropped) in &horizons.dropped {
+            let Some(table) = numbered(&tables, *number) else { continue };
+            table.horizon.received.lock().add_prefix(&dropped.received);
+            table.horizon.advance(dropped.until);
         }
     }
 }
@@ -157,7 +158,7 @@ pub(crate) fn deletion_before(locked: &Locked<'_>, change: &Change<'_>) -> Optio
     {
         return Some(change.latest().max(parts.latest()).just_after());
     }
-    let received = &table.horizon.dropped.lock().received;
+    let received = table.horizon.received.lock();
     let was_deleted = |written: &HybridTimestamp| change.expires_at.is_some() || received.has(*written);
     let data = late.into_iter().filter(was_deleted).max()?;
     // The old time to live must not pass to a new row.

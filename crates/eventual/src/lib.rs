@@ -31,6 +31,7 @@ mod mode;
 mod pausing;
 mod peers;
 mod queued_key;
+mod received;
 mod repair;
 #[cfg(test)]
 mod simulation;

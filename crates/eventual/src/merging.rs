@@ -94,6 +94,11 @@ impl EventualReplica {
         now_ms: u64,
     ) -> Merged {
         let table = locked.table;
+        for written in change.timestamps() {
+            if locked.shard.applied.last() != Some(&written) {
+                locked.shard.applied.push(written);
+            }
+        }
         let row = locked.row();
         locked.was_persistent = row.as_ref().is_some_and(|row| row.expires_at().is_none());
         let mut parts = locked.take(row.as_ref());

@@ -245,7 +245,7 @@ impl EventualReplica {
             Ok((Message::Digests, _)) => {
                 // The horizons follow the answer, where older versions ignore them. They must not be newer than it.
                 let horizons = self.horizons();
-                return append(&horizons, append(&Answer::Digests(self.digests()), Vec::new()));
+                return horizons.append_to(append(&Answer::Digests(self.digests()), Vec::new()));
             }
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
             Ok((Message::HandOver(now), items)) => self.apply_hand_over(from, now, items),
@@ -322,11 +322,8 @@ impl EventualReplica {
         // While no peer is reachable, only this call collects the local writes.
         let limit = self.collect();
         let global_watermark = if self.peers.are_any() { self.peers.global_watermark() } else { limit };
-        // A table that is created after this has not received the same writes.
-        let tables = self.tables.load_full();
-        let received = self.peers.received_if_complete(self.node);
-        for table in tables.values() {
-            received.as_ref().inspect(|received| table.horizon.record_received(received));
+        self.record_received();
+        for table in self.tables.load_full().values() {
             if table.has_gone() {
                 table.purge_tombstones(global_watermark, |_| true);
                 self.bound_tombstones(table, limit);
@@ -355,7 +352,8 @@ mod tests {
     fn the_encoding_is_pinned() {
         pin_postcard::<Message>("message");
         pin_postcard::<Answer>("answer");
-        pin_postcard::<crate::horizon::Horizons>("horizons");
+        pin_postcard::<Vec<(u32, crate::horizon::Dropped)>>("horizons");
+        pin_postcard::<Vec<(u32, crate::received::Scattered)>>("scattered_writes");
         pin_postcard::<crate::items::Item<'_>>("item");
     }
 }

@@ -318,7 +318,7 @@ impl Repair {
         let answer = postcard::take_from_bytes(answer);
         self.step = match (std::mem::replace(&mut self.step, Step::Done), answer) {
             (Step::Compare, Ok((Answer::Digests(theirs), rest))) => {
-                let horizons = postcard::from_bytes(rest).unwrap_or_default();
+                let horizons = Horizons::decode(rest);
                 own.peers.meet(self.peer, theirs.start);
                 let mut buckets = vec![0_u8; BUCKETS / 8];
                 let pairs = own.digests().buckets.into_iter().zip(&theirs.buckets).enumerate();

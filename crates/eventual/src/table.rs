@@ -72,6 +72,8 @@ impl Tombstone {
 pub(crate) struct Shard {
     pub(crate) known: KnownKeys,
     pub(crate) news: Vec<LocalWrite>,
+    /// The writes that were made or merged since the table's record of received writes was updated.
+    pub(crate) applied: Vec<HybridTimestamp>,
     /// Ordered by hash, so that a repair can resume after any tombstone.
     pub(crate) gone: BTreeMap<KeyHash, Tombstone>,
 }
@@ -222,6 +224,10 @@ impl Table {
         }
     }
 
+    pub(crate) fn take_applied_writes(&self) -> Vec<HybridTimestamp> {
+        self.shards.iter().flat_map(|shard| std::mem::take(&mut shard.lock().applied)).collect()
+    }
+
     pub(crate) fn visit_tombstones(&self, mut visit: impl FnMut(&Tombstone)) {
         self.shards.iter().for_each(|shard| shard.lock().gone.values().for_each(&mut visit));
     }
@@ -352,6 +358,7 @@ impl<'t> Locked<'t> {
     /// Queues the local write with this timestamp for replication.
     pub(crate) fn queue_for_replication(&mut self, timestamp: HybridTimestamp, names: Names) {
         let (table, key) = (self.table.number(), Some(self.key.into()));
+        self.shard.applied.push(timestamp);
         self.shard.news.push(LocalWrite { table, key, timestamp, names, is_invalidation: false });
     }
 }

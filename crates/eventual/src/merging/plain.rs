@@ -73,6 +73,7 @@ impl EventualReplica {
         } else {
             shard.known.insert(hash, KeyTimestamps::Whole(timestamp));
         }
+        shard.applied.push(timestamp);
         true
     }
 }

@@ -132,6 +132,57 @@ fn restarted_replicas_accept_their_own_old_rows_from_the_absent_one() {
 }
 
 #[test]
+fn a_key_that_gets_a_ttl_and_is_deleted_stays_deleted_while_a_replica_is_down() {
+    const DOWN: usize = 3;
+    let exchange = |cluster: &Cluster, places: &[usize]| {
+        for (place, other) in places.iter().flat_map(|one| places.iter().map(move |other| (*one, *other))) {
+            if place != other {
+                cluster.send_batch(place, other, true);
+                cluster.repair(other, place);
+            }
+        }
+    };
+    for (writer, restarts_again) in [(0, false), (1, false), (ABSENT, false), (0, true), (ABSENT, true)] {
+        let mut cluster = Cluster::new(DOWN + 1, Seed::of("caches").random(0));
+        cluster.nodes.iter().for_each(|node| limit(node, LIMIT, Victims::Expiring));
+        cluster.settle();
+        // Without the fourth replica, no other can confirm that it has all writes of the restarted one.
+        let restart = |cluster: &mut Cluster| {
+            cluster.restart(0);
+            limit(&cluster.nodes[0], LIMIT, Victims::Expiring);
+            exchange(cluster, &[0, 1]);
+        };
+        restart(&mut cluster);
+        let keys = ["expiring", "overwritten", "hash", "counter"];
+        let persistent = |key| put_until(key, "v", Expiry::Never);
+        run(
+            &cluster,
+            writer,
+            &[persistent(keys[0]), persistent(keys[1]), field(keys[2], "f"), count(keys[3])],
+        );
+        exchange(&cluster, &[0, 1, ABSENT]);
+        run(&cluster, ABSENT, &[persistent("written apart")]);
+        let expire = |key: &'static str| Op::ExpireAt {
+            key: key.as_bytes().into(),
+            at_ms: Some(10 * START_MS),
+            when: ExpireWhen::Always,
+        };
+        run(
+            &cluster,
+            0,
+            &[expire(keys[0]), put_until(keys[1], "w", WITH_TTL), expire(keys[2]), expire(keys[3])],
+        );
+        exchange(&cluster, &[0, 1]);
+        if restarts_again {
+            restart(&mut cluster);
+        }
+        run(&cluster, 0, &keys.map(delete));
+        churn(&cluster);
+        assert_eq!(keys_after_healing(&cluster), ["written apart"], "{writer}, {restarts_again}");
+    }
+}
+
+#[test]
 fn an_old_ttl_does_not_make_a_new_row_evictable() {
     let cluster = cache(Victims::Expiring, Seed::of("caches").random(0));
     let expire = |key: &'static str, at_ms| Op::ExpireAt {
