@@ -184,7 +184,7 @@ impl Interpreter {
         let answer = match result.map_err(|error| failed(&error))? {
             (true, mlua::Value::Integer(number)) => return Ok(Value::Int(number)),
             (true, value) => Value::from_lua(&value, self.running.lock().version, &self.signals)
-                .map_err(|cause| ScriptError::Raised(cause.into_bytes())),
+                .map_err(ScriptError::ReplyTooLarge),
             (false, _) if is_out_of_memory => Err(ScriptError::Memory),
             (false, raised) => Err(raised_error(&raised, script)),
         };

@@ -69,6 +69,9 @@ pub enum ScriptError {
     /// The script raised an error. Holds the reply for the client, including its error code.
     #[error("{}", String::from_utf8_lossy(.0))]
     Raised(Vec<u8>),
+    /// The script's result exceeds a limit, so the caller must discard its writes.
+    #[error("{0}")]
+    ReplyTooLarge(String),
     /// The script was stopped.
     #[error("the script was stopped: {0:?}")]
     Stopped(Stop),

@@ -50,7 +50,7 @@ impl Size<'_> {
         let text = text.as_bytes();
         self.bytes += text.len();
         if self.bytes > MAX_TOTAL_BYTES {
-            return Err("ERR the script's reply has too many bytes (limit: 512 MiB)".to_owned());
+            return Err("the script's reply has too many bytes (limit: 512 MiB)".to_owned());
         }
         self.stop.count(text.len())?;
         Ok(text.to_vec())
@@ -67,10 +67,10 @@ impl Value {
         size.stop.count_value()?;
         size.elements += 1;
         if size.elements > MAX_ELEMENTS {
-            return Err("ERR the script's reply has too many elements (limit: 4194304)".to_owned());
+            return Err("the script's reply has too many elements (limit: 4194304)".to_owned());
         }
         if depth > MAX_DEPTH {
-            return Err("ERR reached lua stack limit".to_owned());
+            return Err("reached lua stack limit".to_owned());
         }
         Ok(match value {
             mlua::Value::String(text) => Self::Bulk(size.copy(text)?),

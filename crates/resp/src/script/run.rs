@@ -91,6 +91,9 @@ pub(crate) fn refused(error: ScriptError) -> Answer {
             "ERR the script exceeded the script memory limit. No writes were applied; process less data \
              per call",
         ),
+        ScriptError::ReplyTooLarge(cause) => {
+            Answer::failure(format!("ERR {cause}. No writes were applied; return less data per call"))
+        }
         other => Answer::RawError(format!("ERR {other}").into_bytes()),
     }
 }
