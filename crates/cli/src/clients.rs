@@ -20,7 +20,7 @@ pub(crate) struct ClientSettings {
     #[arg(long, env = "MNEMON_PASSWORD", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
 
-    /// A user with rights on tables, as NAME:PASSWORD:RIGHTS:TABLES (ada:secret:rw:users,orders*); may be repeated.
+    /// A user with rights on tables and channels, as NAME:PASSWORD:RIGHTS:TABLES:&CHANNEL (ada:secret:rw:users,orders*:&news); may be repeated.
     #[arg(long, env = "MNEMON_USER", value_name = "USER", hide_env_values = true, value_delimiter = ';', action = clap::ArgAction::Append)]
     pub(crate) user: Vec<UserSpec>,
 

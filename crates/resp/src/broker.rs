@@ -87,8 +87,9 @@ impl Broker {
             return (receivers, asleep);
         }
         let mut give = |listeners: &Subscribers, message: &Message| {
-            receivers += listeners.len();
-            for client in listeners.values() {
+            // A pattern may match the keyspace events of databases that its subscriber may not read.
+            for client in listeners.values().filter(|client| client.may_receive(channel)) {
+                receivers += 1;
                 if client.deliver(message, limit, now_ms) {
                     asleep.push(client.clone());
                 }

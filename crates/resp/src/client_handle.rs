@@ -22,6 +22,7 @@ pub(crate) use mailbox::{Message, RETAINED_CAPACITY};
 pub(crate) use memory::ClientMemory;
 
 use crate::bounds::OutputLimit;
+use crate::users::User;
 
 /// Close the connection immediately.
 const KILL: u8 = 1;
@@ -84,7 +85,8 @@ pub(crate) struct ClientHandle {
     pub(crate) local: String,
     pub(crate) connected_at_ms: u64,
     name: Mutex<Arc<[u8]>>,
-    user: Mutex<Arc<str>>,
+    /// `None` until the client authenticates.
+    user: Mutex<Option<Arc<User>>>,
     /// The name and version of the client library, from `CLIENT SETINFO`.
     pub(crate) library: Mutex<(Box<str>, Box<str>)>,
     pub(crate) database: AtomicU8,
@@ -134,7 +136,7 @@ impl ClientHandle {
             local,
             connected_at_ms: now_ms,
             name: Mutex::new(Arc::default()),
-            user: Mutex::new("default".into()),
+            user: Mutex::new(None),
             library: Mutex::default(),
             database: AtomicU8::new(0),
             subscribed: Subscribed::default(),
@@ -176,11 +178,16 @@ impl ClientHandle {
 
     /// The user the client has authenticated as.
     pub(crate) fn user(&self) -> Arc<str> {
-        self.user.lock().clone()
+        self.user.lock().as_ref().map_or_else(|| "default".into(), |user| user.name().clone())
     }
 
-    pub(crate) fn set_user(&self, user: Arc<str>) {
-        *self.user.lock() = user;
+    pub(crate) fn set_user(&self, user: Arc<User>) {
+        *self.user.lock() = Some(user);
+    }
+
+    /// Whether the client's user may receive the messages of a channel.
+    pub(crate) fn may_receive(&self, channel: &[u8]) -> bool {
+        self.user.lock().as_ref().is_none_or(|user| user.may_receive(channel))
     }
 
     /// Registers the waker to call when the connection has work to do.

@@ -62,7 +62,7 @@ use crate::users::User;
 pub(crate) use arrival::is_first_attempt;
 pub(crate) use aside::Request;
 use aside::{LARGE_WRITE_BYTES, RequestSender};
-pub(crate) use authorization::tables_of;
+pub(crate) use authorization::{may_change_data, tables_of};
 use cached_clock::CachedClock;
 use exec::Queue;
 pub(crate) use exec::{BATCH, Batch, rebuild_reply};

@@ -28,7 +28,7 @@ use crate::host::Host;
 use crate::protocol::{Reply, Version};
 
 /// The channel on which RESP2 clients receive invalidations.
-const CHANNEL: &str = "__redis__:invalidate";
+pub(crate) const CHANNEL: &str = "__redis__:invalidate";
 
 /// The keys about which a client is told.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

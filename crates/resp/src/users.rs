@@ -2,11 +2,13 @@
 //!
 //! A client that has not given a user name is `default`. That user may do everything, and if it has no
 //! password, every client is authenticated as it. Named users come from the settings, which can be reloaded.
-//! Each may read or write the tables whose names match its patterns (`db0`…`db15` count as tables).
+//! Each may read or write the tables whose names match its patterns (`db0`…`db15` count as tables), and use its
+//! [`channels`].
 //! Administrative commands are restricted to `default` and, over HTTP, to users whose role allows them.
 //!
 //! Invariant: a password is stored only as its SHA-256 digest and is compared in constant time.
 
+mod channels;
 mod grant;
 
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
+pub(crate) use grant::Rights;
 pub use grant::{Grant, UserSpec};
 
 /// The name of the default user.
@@ -26,23 +29,23 @@ pub(crate) struct User {
     name: Arc<str>,
     /// The SHA-256 digest of the password. With `None`, any password is accepted.
     secret: Option<[u8; 32]>,
-    /// The user's table permissions. With `None`, everything is allowed. A reload replaces them in place,
+    /// The user's permissions. With `None`, everything is allowed. A reload replaces them in place,
     /// so that they also apply to connected clients.
-    grants: Option<Arc<ArcSwap<Vec<Grant>>>>,
+    rights: Option<Arc<ArcSwap<Rights>>>,
 }
 
 impl User {
     fn default_with(password: Option<&str>) -> Self {
         let secret = password.filter(|password| !password.is_empty()).map(|text| digest(text.as_bytes()));
-        Self { name: DEFAULT.into(), secret, grants: None }
+        Self { name: DEFAULT.into(), secret, rights: None }
     }
 
     /// A restricted user that another node has authenticated.
-    pub(crate) fn of_other_node(grants: Vec<Grant>) -> Self {
+    pub(crate) fn of_other_node(rights: Rights) -> Self {
         Self {
             name: "another node".into(),
             secret: None,
-            grants: Some(Arc::new(ArcSwap::from_pointee(grants))),
+            rights: Some(Arc::new(ArcSwap::from_pointee(rights))),
         }
     }
 
@@ -52,20 +55,41 @@ impl User {
 
     /// Whether the user has unrestricted access.
     pub(crate) fn may_do_everything(&self) -> bool {
-        self.grants.is_none()
+        self.rights.is_none()
     }
 
     pub(crate) fn may_read(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.load().iter().any(|grant| grant.allows_read(table)))
+        self.has(|rights| rights.may_read(table))
     }
 
     pub(crate) fn may_write(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.load().iter().any(|grant| grant.allows_write(table)))
+        self.has(|rights| rights.grants.iter().any(|grant| grant.allows_write(table)))
     }
 
-    /// The user's grants, for listing; `None` if everything is allowed.
-    pub(crate) fn grants(&self) -> Option<Arc<Vec<Grant>>> {
-        self.grants.as_ref().map(|grants| grants.load_full())
+    /// Whether lists of tables show this one to the user.
+    pub(crate) fn may_list(&self, table: &str) -> bool {
+        self.may_read(table.as_bytes()) || self.may_write(table.as_bytes())
+    }
+
+    pub(crate) fn may_read_all(&self) -> bool {
+        self.has(|rights| rights.on_all_tables().any(|grant| grant.read))
+    }
+
+    pub(crate) fn may_write_all(&self) -> bool {
+        self.has(|rights| rights.on_all_tables().any(|grant| grant.write))
+    }
+
+    pub(crate) fn may_receive(&self, channel: &[u8]) -> bool {
+        self.has(|rights| rights.may_receive(channel))
+    }
+
+    fn has(&self, is_allowed: impl FnOnce(&Rights) -> bool) -> bool {
+        self.rights.as_ref().is_none_or(|rights| is_allowed(&rights.load()))
+    }
+
+    /// The user's permissions; `None` if everything is allowed.
+    pub(crate) fn rights(&self) -> Option<Arc<Rights>> {
+        self.rights.as_ref().map(|rights| rights.load_full())
     }
 
     /// The password's SHA-256 in hexadecimal; `None`: there is no password.
@@ -129,23 +153,23 @@ impl Users {
         let previous = self.named.load_full();
         let mut revoked = Vec::new();
         for user in previous.as_slice() {
-            let Some(grants) = &user.grants else { continue };
+            let Some(rights) = &user.rights else { continue };
             let spec = specs.iter().find(|spec| spec.name.as_bytes() == user.name.as_bytes());
-            let old = grants.swap(Arc::new(spec.map(|spec| spec.grants.clone()).unwrap_or_default()));
+            let old = rights.swap(Arc::new(spec.map(Rights::of).unwrap_or_default()));
             match spec {
                 None => revoked.push((user.name.clone(), Revocation::User)),
-                Some(spec) if old.iter().all(|grant| grant.is_included_in(&spec.grants)) => {}
+                Some(spec) if old.is_included_in(spec) => {}
                 Some(_) => revoked.push((user.name.clone(), Revocation::Rights)),
             }
         }
         let named = specs.iter().map(|spec| {
             let known = previous.iter().find(|user| user.name.as_bytes() == spec.name.as_bytes());
-            let grants = match known {
-                Some(user) => user.grants.clone(),
-                None => Some(Arc::new(ArcSwap::from_pointee(spec.grants.clone()))),
+            let rights = match known {
+                Some(user) => user.rights.clone(),
+                None => Some(Arc::new(ArcSwap::from_pointee(Rights::of(spec)))),
             };
             let secret = Some(digest(spec.password.as_bytes()));
-            Arc::new(User { name: spec.name.as_str().into(), secret, grants })
+            Arc::new(User { name: spec.name.as_str().into(), secret, rights })
         });
         self.named.store(Arc::new(named.collect()));
         revoked
@@ -156,8 +180,9 @@ impl Users {
     pub(crate) fn digest_with(&self, mut lines: Vec<String>) -> String {
         for user in self.all() {
             lines.extend(user.password_hash_hex().map(|hash| format!("{} #{hash}", user.name)));
-            let grants = user.grants().unwrap_or_default();
-            lines.extend(grants.iter().map(|grant| format!("{} {grant}", user.name)));
+            let rights = user.rights().unwrap_or_default();
+            lines.extend(rights.grants.iter().map(|grant| format!("{} {grant}", user.name)));
+            lines.extend(rights.channels.iter().map(|pattern| format!("{} &{pattern}", user.name)));
         }
         if lines.is_empty() {
             return String::new();

@@ -63,7 +63,7 @@ async fn commands_work_from_a_node_without_a_replica() {
     let nodes = cluster_with("remote_commands", 3, |node| {
         node.resp(([127, 0, 0, 1], 0).into())
             .password("operator")
-            .user("ada:secret:rw:db1,db3".parse().unwrap())
+            .user("ada:secret:rw:db1,db3:&news".parse().unwrap())
     })
     .await;
     let placements = [
@@ -100,6 +100,10 @@ async fn a_restricted_users_script_reaches_only_its_own_databases(near: &Node, f
     let selects = r#"EVAL "redis.call('SELECT', 2) return redis.call('INCR', KEYS[1])" 1 runs"#;
     let refused = ada.ask(selects).await;
     assert!(refused.contains("no permissions"), "{refused}");
+    let publish = r#"EVAL "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', ARGV[1], 1)" 1 sent"#;
+    assert_eq!(ada.ask(&format!("{publish} news")).await, "0");
+    let refused = ada.ask(&format!("{publish} commands")).await;
+    assert!(refused.contains("one of the channels"), "{refused}");
     ada.check(&[("SELECT 2", "OK")]).await;
     let refused = ada.ask(increment).await;
     assert!(refused.starts_with("NOPERM"), "{refused}");

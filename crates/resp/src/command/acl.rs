@@ -54,17 +54,27 @@ pub(super) fn acl(session: &mut Session, args: Args<'_>) -> Answer {
 
 /// A user's permissions, in Redis's notation where one exists. Table grants use the configuration syntax.
 fn commands(user: &User) -> &'static str {
-    if user.grants().is_none() { "+@all" } else { "+@all -@admin" }
+    if user.may_do_everything() { "+@all" } else { "+@all -@admin" }
 }
 
 fn tables(user: &User) -> String {
-    let Some(grants) = user.grants() else { return "~*".to_owned() };
-    grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    let Some(rights) = user.rights() else { return "~*".to_owned() };
+    rights.grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+fn channels(user: &User) -> String {
+    let Some(rights) = user.rights() else { return "&*".to_owned() };
+    rights.channels.iter().map(|pattern| format!("&{pattern}")).collect::<Vec<_>>().join(" ")
 }
 
 fn line(user: &User) -> String {
     let secret = user.password_hash_hex().map_or("nopass".to_owned(), |secret| format!("#{secret}"));
-    format!("user {} on {secret} {} &* {}", user.name(), tables(user), commands(user))
+    let channels = match channels(user) {
+        all if all == "&*" => all,
+        some => format!("resetchannels {some}"),
+    };
+    let rules = format!("{} {channels}", tables(user));
+    format!("user {} on {secret} {} {}", user.name(), rules.trim(), commands(user))
 }
 
 fn details(user: &User) -> Answer {
@@ -79,7 +89,7 @@ fn details(user: &User) -> Answer {
         ("passwords", Reply::Array(passwords)),
         ("commands", Reply::StaticBulk(commands(user))),
         ("keys", Reply::bulk(tables(user))),
-        ("channels", Reply::StaticBulk("&*")),
+        ("channels", Reply::bulk(channels(user))),
         ("selectors", Reply::Array(Vec::new())),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()

@@ -151,6 +151,9 @@ pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
         names.dedup();
         names
     };
+    let rights = session.user().rights();
+    let is_visible =
+        |kind, channel: &[u8]| rights.as_ref().is_none_or(|rights| rights.may_subscribe(kind, channel));
     let subcommand = arg(args, 1);
     let (channels, shard_channels) = (is("CHANNELS", subcommand), is("SHARDCHANNELS", subcommand));
     if channels || shard_channels {
@@ -159,7 +162,8 @@ pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
             return error_reply::with_quoted_input(before, subcommand, "'. Try PUBSUB HELP.");
         }
         let kind = if channels { Kind::Channel } else { Kind::Shard };
-        let found = names(kind, args.get(2));
+        let mut found = names(kind, args.get(2));
+        found.retain(|channel| is_visible(kind, channel));
         return Reply::Array(found.into_iter().map(Reply::Bulk).collect()).into();
     }
     if is("NUMPAT", subcommand) {
@@ -171,7 +175,8 @@ pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
     let kind = if is("NUMSUB", subcommand) { Kind::Channel } else { Kind::Shard };
     let number = |channel: &[u8]| {
         let elsewhere = remote.map_or(0, |remote| remote.listeners(kind, channel));
-        Reply::Int(count(host.channels().listeners(kind, channel) + elsewhere))
+        let listeners = host.channels().listeners(kind, channel) + elsewhere;
+        Reply::Int(if is_visible(kind, channel) { count(listeners) } else { 0 })
     };
     let pairs = args.skip(2).iter().flat_map(|channel| [Reply::bulk(channel), number(channel)]);
     Reply::Array(pairs.collect()).into()

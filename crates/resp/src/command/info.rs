@@ -17,6 +17,7 @@ use crate::command::replication::{effective_durability, role};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::session::{Execution, Mode, Session};
+use crate::users::User;
 
 /// A section: its name, whether `INFO` shows it by default, and the function that writes it.
 type Section = (&'static str, bool, fn(&Host, &mut Lines));
@@ -40,7 +41,7 @@ const SECTIONS: [Section; 14] = [
 
 /// `INFO [section [section ...]]`
 pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
-    render(session.host(), &requested_sections(args), session.mode())
+    render(session.host(), session.user(), &requested_sections(args), session.mode())
 }
 
 /// Like `info`, but first fetches the sizes of remote databases, for at most a second. Returns `None` if the reply
@@ -50,7 +51,7 @@ pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Exe
     if session.mode() != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
         return None;
     }
-    let host = session.host().clone();
+    let (host, user) = (session.host().clone(), session.user().clone());
     let remote: Vec<_> = (0..DATABASES).filter_map(|number| remote_database(&host, number)).collect();
     if remote.is_empty() {
         return None;
@@ -58,7 +59,7 @@ pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Exe
     Some(Execution::Later(Box::pin(async move {
         let refreshes: Vec<_> = remote.iter().map(|table| table.refresh_info()).collect();
         join_all(refreshes).await;
-        render(&host, &sections, Mode::Standalone)
+        render(&host, &user, &sections, Mode::Standalone)
     })))
 }
 
@@ -77,8 +78,8 @@ fn requested_sections(args: Args<'_>) -> Vec<Section> {
     SECTIONS.into_iter().filter(|&(name, unasked, _)| all || usual && unasked || asked(&[name])).collect()
 }
 
-fn render(host: &Host, sections: &[Section], mode: Mode) -> Answer {
-    let mut text = Lines(String::with_capacity(2048), mode);
+fn render(host: &Host, user: &User, sections: &[Section], mode: Mode) -> Answer {
+    let mut text = Lines(String::with_capacity(2048), mode, user.clone());
     for (name, _, write) in sections {
         if !text.0.is_empty() {
             text.0.push_str("\r\n");
@@ -91,8 +92,8 @@ fn render(host: &Host, sections: &[Section], mode: Mode) -> Answer {
     Reply::text(text.0).into()
 }
 
-/// The text so far, and the mode of the client's port.
-struct Lines(String, Mode);
+/// The text so far, the mode of the client's port, and its user.
+struct Lines(String, Mode, User);
 
 impl Lines {
     fn put(&mut self, name: &str, value: impl std::fmt::Display) {
@@ -299,7 +300,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
             _ if host.catalog.directory().remote_group(&table.name()).is_some() => continue,
             _ => table.recent_info(),
         };
-        if info.size > 0 {
+        if info.size > 0 && lines.2.may_read(format!("db{number}").as_bytes()) {
             let facts = format_args!("keys={},expires={},avg_ttl=0", info.size, info.expiring);
             lines.put(&format!("db{number}"), facts);
         }
@@ -310,7 +311,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
         let (keys, expiring) = here
             .filter_map(|table| Some(table.here()?.info()))
             .fold((0, 0), |(keys, expiring), info| (keys + info.size, expiring + info.expiring));
-        if keys > 0 {
+        if keys > 0 && lines.2.may_read(format!("db{number}").as_bytes()) {
             lines.put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl=0"));
         }
     }
@@ -320,7 +321,9 @@ fn keyspace(host: &Host, lines: &mut Lines) {
 /// `loading` and `role` in every section, and would mistake a table of that name for the field.
 fn tables(host: &Host, lines: &mut Lines) {
     let user_tables = host.catalog.directory().user_tables();
-    let shown = user_tables.iter().filter(|table| !table.is_database());
+    let user = lines.2.clone();
+    let shown =
+        user_tables.iter().filter(|table| !table.is_database() && user.may_read(table.name().as_bytes()));
     for (number, table) in shown.enumerate() {
         let info = table.recent_info();
         // A schema allows only letters, digits and `_ . : -` in the name, so it needs no escape.

@@ -12,7 +12,11 @@ use crate::session::Session;
 
 /// `T.CHANGES`: the running and queued changes, oldest first.
 pub(super) fn changes(session: &mut Session, _: Args<'_>) -> Answer {
-    let changes = session.host().catalog.admin().changes();
+    let catalog = &session.host().catalog;
+    let mut changes = catalog.admin().changes();
+    changes.retain(|change| {
+        session.user().may_list(catalog.directory().whole_of(&change.table).unwrap_or(&change.table))
+    });
     Reply::Array(changes.iter().map(|change| Reply::Map(describe(change))).collect()).into()
 }
 

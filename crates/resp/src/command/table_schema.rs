@@ -350,8 +350,8 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
     Ok(change(context, |catalog| async move { catalog.admin().change_layout(&name, layout).await }))
 }
 
-/// `T.LIST`: the names of the databases in use and of all tables, including those with no replica on this
-/// node.
+/// `T.LIST`: the names of the databases in use and of the tables on which the user has a right, including those
+/// with no replica on this node.
 pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let mut names: Vec<String> = catalog.directory().tables().iter().map(|table| table.name()).collect();
@@ -360,7 +360,7 @@ pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let elsewhere: Vec<String> =
         catalog.directory().remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);
-    names.retain(|name| !catalog.directory().is_partition(name));
+    names.retain(|name| !catalog.directory().is_partition(name) && session.user().may_list(name));
     Reply::Array(names.into_iter().map(Reply::bulk).collect()).into()
 }
 

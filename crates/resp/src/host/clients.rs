@@ -116,6 +116,18 @@ impl Host {
         self.users.find(user.as_bytes()).is_some_and(|user| user.may_read(table.as_bytes()))
     }
 
+    /// Whether a user may read every table, whatever its name.
+    #[must_use]
+    pub fn may_read_all(&self, user: &str) -> bool {
+        self.users.find(user.as_bytes()).is_some_and(|user| user.may_read_all())
+    }
+
+    /// Whether a user may write every table, whatever its name.
+    #[must_use]
+    pub fn may_write_all(&self, user: &str) -> bool {
+        self.users.find(user.as_bytes()).is_some_and(|user| user.may_write_all())
+    }
+
     /// Whether a user may write the records of a table.
     #[must_use]
     pub fn may_write(&self, user: &str, table: &str) -> bool {

@@ -17,7 +17,7 @@ use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
-use crate::users::{Grant, User};
+use crate::users::{Grant, Rights, User};
 
 /// The maximum size of an encoded [`Header`].
 pub(super) const HEADER_BYTES: usize = 30;
@@ -36,9 +36,26 @@ struct CallImage<A, C> {
     database: usize,
     is_resp3: bool,
     only_reads: bool,
-    /// The user's grants as read, write and tables, or `None` if everything is allowed.
-    grants: Option<Vec<(bool, bool, Vec<String>)>>,
+    /// The user's grants, or `None` if everything is allowed.
+    grants: Option<Vec<GrantImage>>,
     commands: C,
+}
+
+/// Read, write and the patterns of tables. An entry with neither right has the patterns of the user's channels.
+type GrantImage = (bool, bool, Vec<String>);
+
+fn encode_rights(rights: &Rights) -> Vec<GrantImage> {
+    let grants = rights.grants.iter().map(|grant| (grant.read, grant.write, grant.tables.clone()));
+    grants.chain([(false, false, rights.channels.clone())]).collect()
+}
+
+fn decode_rights(mut grants: Vec<GrantImage>) -> Rights {
+    // The users of a node below format level 19 have all channels.
+    let channels = grants
+        .pop_if(|(read, write, _)| !*read && !*write)
+        .map_or_else(|| vec!["*".to_owned()], |last| last.2);
+    let grants = grants.into_iter().map(|(read, write, tables)| Grant { read, write, tables }).collect();
+    Rights { grants, channels }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,13 +94,12 @@ pub(super) fn append_call(
     only_reads: bool,
     commands: &[Args<'_>],
 ) {
-    let grant = |grant: &Grant| (grant.read, grant.write, grant.tables.clone());
     let image = CallImage {
         address,
         database: caller.database,
         is_resp3: caller.version == Version::Resp3,
         only_reads,
-        grants: caller.user.grants().map(|grants| grants.iter().map(grant).collect()),
+        grants: caller.user.rights().as_deref().map(encode_rights),
         commands,
     };
     append(message, &image);
@@ -105,9 +121,8 @@ pub(super) fn decode_calls(
         let image: CallImage<Address, Vec<ArgsBuf>>;
         (image, message) = postcard::take_from_bytes(message).ok()?;
         let CallImage { address, database, is_resp3, only_reads, grants, commands } = image;
-        let grant = |(read, write, tables)| Grant { read, write, tables };
         let user = match grants {
-            Some(grants) => Arc::new(User::of_other_node(grants.into_iter().map(grant).collect())),
+            Some(grants) => Arc::new(User::of_other_node(decode_rights(grants))),
             None => default_user.clone(),
         };
         let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };

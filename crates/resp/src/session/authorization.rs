@@ -4,18 +4,21 @@
 //! permission. A command that does both, or returns previous values, needs both. Administrative commands are
 //! restricted to `default` and to operators whose role allows them.
 
+use mnemon_channels::Kind;
 use mnemon_table::DATABASES;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::script::parse_script_call;
-use crate::command::{Command, Family, Run, flag, joined_tables};
+use crate::command::{Command, Family, Found, Run, flag, joined_tables};
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::{Session, table_of_channel};
 
 const NO_TABLE: Answer =
     Answer::error("NOPERM this user has no permissions to access one of the keys used as arguments");
+const NO_CHANNEL: Answer =
+    Answer::error("NOPERM this user has no permissions to access one of the channels used as arguments");
 
 /// Blind writes: commands that write without returning previous values.
 const BLIND_WRITES: &[&str] = &[
@@ -111,7 +114,13 @@ impl Session {
         let reads = !writes || returns || !BLIND_WRITES.contains(&command.name);
         let allowed =
             |table: &[u8]| (!reads || self.user.may_read(table)) && (!writes || self.user.may_write(table));
-        (!self.touched(command, args).iter().all(|table| allowed(table.as_ref()))).then_some(NO_TABLE)
+        let backs_up_all = command.name == "t.backup" && args.len() <= 2;
+        if backs_up_all && !self.user.may_read_all()
+            || !self.touched(command, args).iter().all(|table| allowed(table.as_ref()))
+        {
+            return Some(NO_TABLE);
+        }
+        (command.family == Family::PubSub && !has_channels(self, command, args)).then_some(NO_CHANNEL)
     }
 
     /// The tables that a command accesses.
@@ -148,6 +157,30 @@ impl Session {
     }
 }
 
+/// Whether running this command now may change data. O(queued commands) for `EXEC`.
+#[inline]
+pub(crate) fn may_change_data(session: &Session, found: Found) -> bool {
+    found.is_some_and(|(_, command)| match session.queue {
+        None => command.may_write(),
+        Some(_) => command.name == "exec" && session.queues(|queued, _| queued.may_write()),
+    })
+}
+
+/// Whether the user has the channels that a command names.
+fn has_channels(session: &Session, command: &Command, args: Args<'_>) -> bool {
+    let Some(rights) = session.user.rights() else { return true };
+    let kind = match command.name {
+        "publish" | "spublish" => return rights.may_publish(arg(args, 1)),
+        // Clients subscribe to every event of a Sentinel. They still receive only their own channels.
+        _ if session.is_sentinel => return true,
+        "subscribe" => Kind::Channel,
+        "psubscribe" => Kind::Pattern,
+        "ssubscribe" => Kind::Shard,
+        _ => return true,
+    };
+    args.iter().skip(1).all(|name| rights.may_subscribe(kind, name))
+}
+
 fn may_write(host: &Host, command: &Command, args: Args<'_>) -> bool {
     match command.run {
         // An unknown script fails at once.
@@ -166,6 +199,9 @@ pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> V
     if command.family == Family::Table {
         if matches!(command.name, "t.join" | "t.explain") {
             return joined_tables(args);
+        }
+        if matches!(command.name, "t.backup" | "t.wait") {
+            return args.iter().skip(2).map(<[u8]>::to_vec).collect();
         }
         let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");
         let place = if command.name == "t.copy" { 2 } else { 1 };

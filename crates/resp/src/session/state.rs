@@ -178,7 +178,7 @@ impl Session {
     /// Checks the credentials and, if they are valid, switches the client to that user.
     pub(crate) fn authenticate(&mut self, user: &[u8], password: &[u8]) -> bool {
         let Some(user) = self.host.users.authenticate(user, password) else { return false };
-        self.client_handle.set_user(user.name().clone());
+        self.client_handle.set_user(user.clone());
         self.user = user;
         self.authenticated = true;
         self.refresh_state();
@@ -200,7 +200,7 @@ impl Session {
     /// or other clients. Returns `false` if the user does not exist.
     pub(crate) fn act_for(&mut self, user: &[u8], administers: bool) -> bool {
         let Some(user) = self.host.users.find(user) else { return false };
-        self.client_handle.set_user(user.name().clone());
+        self.client_handle.set_user(user.clone());
         (self.user, self.administers) = (user, administers);
         self.refresh_state();
         true
@@ -217,7 +217,7 @@ impl Session {
         self.reply_mode = ReplyMode::default();
         self.allows_stale_reads = false;
         self.user = self.host.users.default_user();
-        self.client_handle.set_user(self.user.name().clone());
+        self.client_handle.set_user(self.user.clone());
         self.authenticated = !self.host.users.need_password();
         self.client_handle.no_evict.store(false, Relaxed);
         self.client_handle.no_touch.store(false, Relaxed);

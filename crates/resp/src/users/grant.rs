@@ -53,15 +53,45 @@ impl std::fmt::Display for Grant {
     }
 }
 
+/// The permissions of a named user.
+#[derive(Debug, Default)]
+pub(crate) struct Rights {
+    pub(crate) grants: Vec<Grant>,
+    /// The patterns of the user's channels.
+    pub(crate) channels: Vec<String>,
+}
+
+impl Rights {
+    pub(crate) fn of(spec: &UserSpec) -> Self {
+        Self { grants: spec.grants.clone(), channels: spec.channels.clone() }
+    }
+
+    pub(crate) fn may_read(&self, table: &[u8]) -> bool {
+        self.grants.iter().any(|grant| grant.allows_read(table))
+    }
+
+    /// The grants that apply to every table, whatever its name.
+    pub(crate) fn on_all_tables(&self) -> impl Iterator<Item = &Grant> {
+        self.grants.iter().filter(|grant| grant.tables.iter().any(|pattern| pattern == "*"))
+    }
+
+    /// Whether `spec` gives at least these rights. Patterns are compared as text.
+    pub(crate) fn is_included_in(&self, spec: &UserSpec) -> bool {
+        self.grants.iter().all(|grant| grant.is_included_in(&spec.grants))
+            && self.channels.iter().all(|own| spec.channels.iter().any(|other| other == own || other == "*"))
+    }
+}
+
 /// The configuration of a named user: `name:password:rights:tables`, optionally followed by more
-/// `rights:tables` pairs.
+/// `rights:tables` pairs, and then by channel patterns that each begin with `&`.
 ///
 /// ```
 /// use mnemon_resp::UserSpec;
 ///
-/// let user: UserSpec = "ada:open sesame:rw:users,orders*:r:db0".parse()?;
+/// let user: UserSpec = "ada:open sesame:rw:users,orders*:r:db0:&news:*,&jobs".parse()?;
 /// assert_eq!(user.grants[0].tables, ["users", "orders*"]);
 /// assert!(user.grants[1].read && !user.grants[1].write);
+/// assert_eq!(user.channels, ["news:*", "jobs"]);
 /// # Ok::<(), String>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
@@ -70,8 +100,10 @@ pub struct UserSpec {
     pub name: String,
     /// The password. It must not be empty, and in the text form it must not contain a colon.
     pub password: String,
-    /// The user's permissions. Everything else is denied.
+    /// The user's permissions on tables. Everything else is denied.
     pub grants: Vec<Grant>,
+    /// The patterns of the channels on which the user may publish and subscribe.
+    pub channels: Vec<String>,
 }
 
 impl std::fmt::Debug for UserSpec {
@@ -79,6 +111,7 @@ impl std::fmt::Debug for UserSpec {
         f.debug_struct("UserSpec")
             .field("name", &self.name)
             .field("grants", &self.grants)
+            .field("channels", &self.channels)
             .finish_non_exhaustive()
     }
 }
@@ -89,7 +122,7 @@ impl FromStr for UserSpec {
     fn from_str(text: &str) -> Result<Self, String> {
         const FORM: &str =
             "the format is NAME:PASSWORD:RIGHTS:TABLES, for example ada:secret:rw:users,orders*";
-        let mut parts = text.split(':');
+        let mut parts = text.split(':').peekable();
         let (name, password) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         let fits = |c: char| c.is_ascii_alphanumeric() || "_-.@".contains(c);
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(fits) {
@@ -107,7 +140,7 @@ impl FromStr for UserSpec {
             return Err(format!("the user {name} needs a password; {FORM}"));
         }
         let mut grants = Vec::new();
-        while let Some(rights) = parts.next() {
+        while let Some(rights) = parts.next_if(|part| !part.starts_with('&')) {
             let (read, write) = match rights.to_ascii_lowercase().as_str() {
                 "r" => (true, false),
                 "w" => (false, true),
@@ -116,16 +149,26 @@ impl FromStr for UserSpec {
             };
             let tables: Vec<String> =
                 parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
-            if tables.iter().any(String::is_empty) {
+            if tables.iter().any(|table| table.is_empty() || table.starts_with('&')) {
                 return Err(format!("a table name is missing in the definition of the user {name}; {FORM}"));
             }
             grants.push(Grant { read, write, tables });
         }
-        if grants.is_empty() {
+        let channels = parse_channels(&Vec::from_iter(parts).join(":")).ok_or_else(|| {
+            format!("each channel of the user {name} must begin with &, and follow the tables; {FORM}:&news*,&jobs")
+        })?;
+        if grants.is_empty() && channels.is_empty() {
             return Err(format!("the definition of the user {name} lacks rights and tables; {FORM}"));
         }
-        Ok(Self { name: name.to_owned(), password: password.to_owned(), grants })
+        Ok(Self { name: name.to_owned(), password: password.to_owned(), grants, channels })
     }
+}
+
+/// Parses `&PATTERN,&PATTERN`. A pattern may contain colons.
+fn parse_channels(text: &str) -> Option<Vec<String>> {
+    let pattern =
+        |word: &str| word.strip_prefix('&').filter(|pattern| !pattern.is_empty()).map(str::to_owned);
+    if text.is_empty() { Some(Vec::new()) } else { text.split(',').map(pattern).collect() }
 }
 
 #[cfg(test)]
@@ -155,6 +198,9 @@ mod tests {
             "ada:pw:rw:",
             "ada:pw:rw:a,,b",
             "a b:pw:r:t",
+            "ada:pw:r:t:&",
+            "ada:pw:r:t:&news,jobs",
+            "ada:pw:r:&news",
         ] {
             let refusal = text.parse::<UserSpec>().unwrap_err();
             assert!(refusal.contains("NAME:PASSWORD") && !refusal.contains("pw"), "{text}: {refusal}");

@@ -72,3 +72,24 @@ fn each_key_change_publishes_its_event_name() {
     }
     assert_eq!(next(&mut listener), ("__keyevent@3__:del".to_owned(), "n".to_owned()));
 }
+
+#[test]
+fn a_pattern_delivers_only_the_events_of_databases_that_the_user_may_read() {
+    let server = serve(|config| {
+        config.password = Some("secret".to_owned());
+        config.users = vec!["eve:pw:r:db1:&*".parse().unwrap()];
+    });
+    let (mut eve, mut client) = (Client::connect(server.local_addr()), Client::connect(server.local_addr()));
+    assert_eq!(eve.say("AUTH eve pw"), Reply::OK);
+    eve.say("PSUBSCRIBE *");
+    let mut witness = Client::connect(server.local_addr());
+    witness.say("AUTH secret");
+    witness.say("PSUBSCRIBE *");
+    for command in ["AUTH secret", "CONFIG SET notify-keyspace-events E$", "SET hidden 1"] {
+        assert_eq!(client.say(command), Reply::OK);
+    }
+    assert_eq!(next(&mut witness).1, "hidden");
+    client.say("SELECT 1");
+    client.say("SET shown 1");
+    assert_eq!(next(&mut eve), ("__keyevent@1__:set".to_owned(), "shown".to_owned()));
+}

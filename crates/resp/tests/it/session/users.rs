@@ -5,6 +5,8 @@ use mnemon_resp::Settings;
 use super::{Client, Node, check};
 
 const NO_KEY: &str = "-NOPERM this user has no permissions to access one of the keys used as arguments\r\n";
+const NO_CHANNEL: &str =
+    "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
 
 fn node() -> Node {
     Node::with(Settings {
@@ -117,14 +119,14 @@ fn administration_is_for_the_default_user() {
         &[
             ("ACL WHOAMI", "$3\r\nada\r\n"),
             ("CLIENT SETNAME a", "+OK\r\n"),
-            ("PUBLISH c m", ":0\r\n"),
+            ("PUBLISH c m", NO_CHANNEL),
             ("PING", "+PONG\r\n"),
         ],
     );
     assert!(ada.say("CLIENT INFO").contains("user=ada "));
     let mut admin = as_user(&node, "default", "secret");
     let users = admin.say("ACL LIST");
-    assert!(users.contains("user ada on #30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4 rw:users,orders* r:db0 &* +@all -@admin"), "{users}");
+    assert!(users.contains("user ada on #30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4 rw:users,orders* r:db0 resetchannels +@all -@admin"), "{users}");
     assert_eq!(admin.say("ACL USERS"), "*3\r\n$3\r\nada\r\n$3\r\nbob\r\n$7\r\ndefault\r\n");
     assert!(admin.say("ACL GETUSER ada").contains("passwords"));
     assert_eq!(admin.say("ACL GETUSER nobody"), "$-1\r\n");
@@ -159,4 +161,51 @@ fn a_password_can_be_set_while_clients_are_there() {
     assert!(!one.say("CONFIG GET requirepass").contains("new"));
     one.set_up(&["CONFIG SET requirepass ''"]);
     assert_eq!(node.client().say("PING"), "+PONG\r\n");
+}
+
+#[test]
+fn a_user_has_only_the_channels_granted_to_it() {
+    let users = vec!["eve:pw:r:db0:&news:*,&jobs".parse().unwrap()];
+    let node = Node::with(Settings { password: Some("secret".to_owned()), users, ..Settings::default() });
+    let (mut eve, mut worker) = (as_user(&node, "eve", "pw"), as_user(&node, "default", "secret"));
+    assert!(worker.say("ACL LIST").contains("r:db0 resetchannels &news:* &jobs +@all"));
+    worker.say("SUBSCRIBE jobs commands");
+    for command in [
+        "PUBLISH commands stop",
+        "SPUBLISH commands stop",
+        "PUBLISH __keyspace@0__:k del",
+        "SUBSCRIBE jobs commands",
+        "SSUBSCRIBE commands",
+        "PSUBSCRIBE *",
+        "PSUBSCRIBE news:a*",
+        "SUBSCRIBE __keyevent@1__:set",
+        "PSUBSCRIBE __keyspace@1__:*",
+        "PSUBSCRIBE __keyspace@0*",
+    ] {
+        assert_eq!(eve.say(command), NO_CHANNEL, "{command}");
+    }
+    let script = eve.say(r#"EVAL 'return redis.call("PUBLISH", "commands", "stop")' 0"#);
+    assert!(script.contains("one of the channels"), "{script}");
+    check(&mut eve, &[("MULTI", "+OK\r\n"), ("PUBLISH commands stop", NO_CHANNEL), ("DISCARD", "+OK\r\n")]);
+    check(&mut eve, &[("PUBLISH jobs 1", ":1\r\n"), ("PUBSUB CHANNELS", "*1\r\n$4\r\njobs\r\n")]);
+    for command in ["SUBSCRIBE news:a __redis__:invalidate", "PSUBSCRIBE news:* __keyspace@0__:*"] {
+        assert!(eve.say(command).starts_with("*3"), "{command}");
+    }
+}
+
+#[test]
+fn lists_and_backups_of_tables_follow_the_users_rights() {
+    let node = node();
+    as_user(&node, "default", "secret").set_up(&["T.CREATE secrets", "T.CREATE users"]);
+    let mut ada = as_user(&node, "ada", "pw");
+    let listed = ada.say("T.LIST");
+    assert!(listed.contains("users") && !listed.contains("secrets"), "{listed}");
+    check(
+        &mut ada,
+        &[("T.BACKUP users", NO_KEY), ("T.BACKUP users secrets", NO_KEY), ("T.WAIT 0 secrets", NO_KEY)],
+    );
+    assert!(ada.say("T.BACKUP daily users").starts_with("-NODIRECTORY"));
+    let runtime = super::runtime();
+    let info = format!("{:?}", runtime.block_on(node.host.run_for_user("ada", true, 0, &["INFO", "tables"])));
+    assert!(info.contains("name=users") && !info.contains("secrets"), "{info}");
 }
