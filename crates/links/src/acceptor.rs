@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 use crate::connection::Connection;
 use crate::endpoint::{Endpoint, Next};
 use crate::error::ClusterError;
-use crate::frame::{Kind, MAX_BODY_BYTES};
+use crate::frame::{Kind, MAX_REPLY_BYTES};
 use crate::handler::Handler;
 use crate::handshake::{self, HandshakeResult};
 use crate::hello::Purpose;
@@ -26,7 +26,7 @@ use crate::tls::{Socket, adopt, prepare};
 
 /// The maximum number of unauthenticated connections. Further connections wait in the listen backlog.
 const MAX_UNAUTHENTICATED: usize = 64;
-/// The maximum bytes of replies queued for one connection.
+/// Requests are refused while this many bytes of replies are queued for their connection.
 const REPLY_BYTES: usize = 64 << 20;
 /// The maximum number of requests in progress, across all nodes.
 const MAX_INBOUND_REQUESTS: usize = 65_536;
@@ -168,8 +168,8 @@ impl Incoming {
             while answers.try_join_next().is_some() {}
             answers.len()
         };
-        if under_way >= MAX_INBOUND_REQUESTS {
-            self.queue.push(Kind::Busy(number), Vec::new());
+        if under_way >= MAX_INBOUND_REQUESTS || self.queue.is_full() {
+            self.queue.push_reply(Kind::Busy(number), Vec::new());
             return;
         }
         let promised = PendingReply { queue: self.queue.clone(), number, body: None };
@@ -195,12 +195,12 @@ impl PendingReply {
 impl Drop for PendingReply {
     fn drop(&mut self) {
         let (kind, body) = match self.body.take() {
-            Some(body) if body.len() <= MAX_BODY_BYTES => (Kind::Reply(self.number), body),
+            Some(body) if body.len() <= MAX_REPLY_BYTES => (Kind::Reply(self.number), body),
             given => {
                 if let Some(body) = given {
                     tracing::error!(
                         bytes = body.len(),
-                        limit = MAX_BODY_BYTES,
+                        limit = MAX_REPLY_BYTES,
                         "a reply to another node exceeds the size limit and was not sent"
                     );
                 } else if std::thread::panicking() {
@@ -209,8 +209,7 @@ impl Drop for PendingReply {
                 (Kind::NoReply(self.number), Vec::new())
             }
         };
-        // If the queue is full, the caller is not reading and will time out.
-        self.queue.push(kind, body);
+        self.queue.push_reply(kind, body);
     }
 }
 

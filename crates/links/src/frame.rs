@@ -6,8 +6,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum length of a message, request or reply.
+/// The maximum length of a message or request.
 pub const MAX_BODY_BYTES: usize = 64 << 20;
+
+/// The maximum length of a reply, which may be the only copy of the data that its request has removed. Versions below
+/// format level 19 accept only [`MAX_BODY_BYTES`].
+pub const MAX_REPLY_BYTES: usize = u32::MAX as usize;
 
 /// The maximum header length: a five-byte varint, a ten-byte varint and the kind.
 const MAX_HEADER_BYTES: usize = 16;
@@ -111,7 +115,8 @@ impl Decoder {
 
 fn read_head(bytes: &[u8]) -> Result<Head, BadFrame> {
     let head: Head = postcard::from_bytes(bytes).map_err(|_| BadFrame::Head)?;
-    if head.length as usize > MAX_BODY_BYTES { Err(BadFrame::TooLarge(head.length)) } else { Ok(head) }
+    let fits = head.length as usize <= MAX_BODY_BYTES || matches!(head.kind, Kind::Reply(_));
+    if fits { Ok(head) } else { Err(BadFrame::TooLarge(head.length)) }
 }
 
 #[cfg(test)]

@@ -99,7 +99,7 @@ mod workers;
 pub use address::replace_unspecified_ip;
 pub use error::ClusterError;
 pub use former_peers::FormerPeer;
-pub use frame::MAX_BODY_BYTES;
+pub use frame::{MAX_BODY_BYTES, MAX_REPLY_BYTES};
 pub use handler::{BoxFuture, Class, Handler};
 pub use identity::{NodeId, ParseNodeIdError, Peer};
 pub use link::Reachability;

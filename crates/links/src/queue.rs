@@ -39,10 +39,24 @@ impl Queue {
     /// Appends a frame, or returns `false` if the queue is full or closed. An empty queue accepts a frame of
     /// any size.
     pub(crate) fn push(&self, kind: Kind, body: Vec<u8>) -> bool {
+        self.push_within(self.limit, kind, body)
+    }
+
+    /// Appends a reply even to a full queue, because its request may have had an effect. The caller bounds the queue
+    /// by refusing requests while it [is full](Self::is_full).
+    pub(crate) fn push_reply(&self, kind: Kind, body: Vec<u8>) {
+        self.push_within(usize::MAX, kind, body);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) > self.limit
+    }
+
+    fn push_within(&self, limit: usize, kind: Kind, body: Vec<u8>) -> bool {
         let size = body.len() + ENTRY_BYTES;
         let mut entries = self.entries.lock();
         let before = self.bytes.load(Ordering::Relaxed);
-        if before > 0 && before + size > self.limit || self.is_closed() {
+        if before > 0 && before + size > limit || self.is_closed() {
             return false;
         }
         self.bytes.fetch_add(size, Ordering::Relaxed);
@@ -151,6 +165,15 @@ mod tests {
         drop(taken);
         assert_eq!(bodies(queue.take()), [[2], [3], [4]]);
         assert_eq!(queue.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_full_queue_drops_no_reply() {
+        let queue = Queue::new(100);
+        (1..=3).for_each(|number| queue.push_reply(Kind::Reply(number), vec![0; 200]));
+        assert!(queue.is_full());
+        assert_eq!(bodies(queue.take()).len(), 3);
+        assert!(!queue.is_full());
     }
 
     #[test]

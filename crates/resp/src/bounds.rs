@@ -5,6 +5,9 @@ use mnemon_platform::system;
 use crate::eviction_policy::EvictionPolicy;
 use crate::memory::default_reserve;
 
+/// The default output limit of a client without subscriptions.
+const OUTPUT_BYTES: usize = 1 << 30;
+
 /// A limit on a client's unread output, like Redis's `client-output-buffer-limit`. 0 disables a threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutputLimit {
@@ -48,7 +51,7 @@ pub struct Bounds {
     /// (`client-write-timeout`). Default 60.
     pub write_timeout_s: u64,
     /// Output limit for clients without subscriptions. The server stops running commands for a client that
-    /// does not read, so in effect this limits the size of a single reply. Default: 1 GiB, no soft limit.
+    /// does not read, so in effect this limits the size of a single reply to a read. Default: 1 GiB, no soft limit.
     pub output_normal: OutputLimit,
     /// Output limit for clients with subscriptions. Default: 32 MiB, or 8 MiB for 60 seconds, as in Redis.
     pub output_pubsub: OutputLimit,
@@ -95,6 +98,14 @@ impl Bounds {
         (bytes > 0).then_some(bytes)
     }
 
+    /// The output limit of a client that awaits the reply to a write. That reply may be the only copy of what the write
+    /// has removed, so the limit is at least that of all client buffers together.
+    pub(crate) fn output_after_write(&self, hard: usize) -> usize {
+        let all_clients =
+            self.client_bytes().map_or(OUTPUT_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        if hard == 0 { 0 } else { hard.max(all_clients) }
+    }
+
     /// Sets a limit, using the parameter name and value syntax of `CONFIG SET`.
     ///
     /// ```
@@ -121,7 +132,7 @@ impl Default for Bounds {
             idle_timeout_s: 0,
             tcp_keepalive_s: 300,
             write_timeout_s: 60,
-            output_normal: OutputLimit { hard: 1 << 30, soft: 0, soft_seconds: 0 },
+            output_normal: OutputLimit { hard: OUTPUT_BYTES, soft: 0, soft_seconds: 0 },
             output_pubsub: OutputLimit { hard: 32 << 20, soft: 8 << 20, soft_seconds: 60 },
             max_bulk_len: 512 << 20,
             max_request_len: 1 << 30,

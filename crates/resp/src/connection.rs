@@ -32,7 +32,7 @@ use crate::host::Host;
 use crate::limit::Limit;
 use crate::protocol::{Limits, Parser, Progress};
 use crate::server::ConnectionSlot;
-use crate::session::{CatchUpFuture, Execution, Mode, PendingReply, Session};
+use crate::session::{CatchUpFuture, Execution, Mode, PendingReply, Session, may_change_data};
 use crate::stats::ThreadStats;
 use command_timer::{CommandTimer, PendingTiming};
 use delivery::{EncodeResult, put};
@@ -258,6 +258,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Self { session, parser, input, output, host, place, timer, bounds, seen, .. } = self;
         let stats = place.stats();
         session.begin_batch();
+        output.awaits_write &= output.len() > 0;
         timer.begin_batch(host, bounds);
         let (mut commands, mut looked_at) = (0, 0);
         let turn = loop {
@@ -279,6 +280,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let found = command::find_with_index(args.name());
                     let timing = timer.begin(found, consumed);
                     session.is_followed = consumed < unread.len();
+                    output.awaits_write |= may_change_data(session, found);
                     let execution = session.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.

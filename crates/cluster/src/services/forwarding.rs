@@ -4,7 +4,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use mnemon_links::{MAX_BODY_BYTES, NodeId};
+use mnemon_control::FormatLevel;
+use mnemon_links::{MAX_BODY_BYTES, MAX_REPLY_BYTES, NodeId};
 use mnemon_platform::waits::Wait;
 use mnemon_store::StoreError;
 use mnemon_table::router::{Protocol, Transport};
@@ -16,8 +17,10 @@ use crate::network::wire::{Reply, Request, decode, encode};
 use crate::network::workers::class_of;
 use crate::placement::allocator::{ClusterTables, RUN_WITHIN};
 
-/// Maximum size of a forwarded request's reply, leaving space for the envelope.
-const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
+/// The space for the envelope of a forwarded request's reply.
+const ENVELOPE_BYTES: usize = 64;
+/// Maximum size of a reply that every version can receive.
+const MAX_SHORT_REPLY_BYTES: usize = MAX_BODY_BYTES - ENVELOPE_BYTES;
 
 impl ClusterTables {
     /// The nodes that are assigned a replica of a group. The main group is on all nodes.
@@ -99,13 +102,16 @@ pub(crate) async fn serve(
     let Ok(_running) = services.forwarded.try_acquire() else { return Reply::NoCopy };
     services.traffic.received.fetch_add(1, Relaxed);
     let reply = match protocol {
-        Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
+        Protocol::Operation => catalog.serve(request, MAX_SHORT_REPLY_BYTES).await,
         Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Scripts
             if let Some(server) = services.clients() =>
         {
-            server.serve(protocol, request, MAX_REPLY_BYTES).await
+            // Only commands, such as pops, both change data and return it.
+            let has_long_replies = catalog.router().format_level() >= Some(FormatLevel::SAFE_DEFAULTS.0);
+            let max_bytes = if has_long_replies { MAX_REPLY_BYTES } else { MAX_BODY_BYTES };
+            server.serve(protocol, request, max_bytes - ENVELOPE_BYTES).await
         }
-        Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
+        Protocol::Group => catalog.serve_group(request, MAX_SHORT_REPLY_BYTES).await,
         Protocol::Cut => catalog.admin().serve_cut(request).await,
         Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
         Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Scripts | Protocol::Backup => None,

@@ -36,6 +36,7 @@ pub(super) enum EncodeResult {
 #[inline]
 pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds: &Bounds) -> EncodeResult {
     let hard = if session.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
+    let hard = if output.awaits_write { bounds.output_after_write(hard) } else { hard };
     let (weight, is_long) = match &answer {
         Answer::Body(row) => (row.body().len(), row.body().len() >= LONG_COPY),
         Answer::Key(row) => (row.key().len(), false),

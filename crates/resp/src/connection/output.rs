@@ -57,6 +57,8 @@ impl Spares {
 pub(super) struct Output {
     bytes: Vec<u8>,
     written: usize,
+    /// Whether the reply to a write may be pending or in the buffer.
+    pub(super) awaits_write: bool,
 }
 
 impl Output {

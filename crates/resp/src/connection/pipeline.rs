@@ -18,7 +18,7 @@ use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::command;
 use crate::protocol::Progress;
-use crate::session::{CatchUpFuture, Execution, Started};
+use crate::session::{CatchUpFuture, Execution, Started, may_change_data};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
@@ -69,7 +69,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Runs the commands in the read buffer until one must wait.
     fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Stop {
-        let Self { session, parser, input, host, place, timer, bounds, .. } = self;
+        let Self { session, parser, input, output, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
         let ahead = answers.len();
         let (mut stop, mut looked_at) = (Stop::NeedsReplies, 0);
@@ -93,6 +93,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             let found = command::find_with_index(args.name());
             let timing = timer.begin(found, consumed);
+            output.awaits_write |= may_change_data(session, found);
             let Some(execution) = session.execute_pipelined(found, args) else {
                 timer.postpone(timing);
                 break;

@@ -31,6 +31,11 @@ pub(super) fn can_track(command: &Command) -> bool {
     }
 }
 
+/// Whether a call fetches the reply to an earlier write.
+pub(super) fn is_rebuild(call: &CommandCall) -> bool {
+    call.commands.first().is_some_and(|args| args.as_args().name() == REBUILD)
+}
+
 impl CommandCall {
     /// The reply to this call, which had `position` in `message`, or a rejection if it was not applied. Returns `None`
     /// if the outcome stays unknown.

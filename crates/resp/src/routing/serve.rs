@@ -19,6 +19,8 @@ use crate::session::{Batch, Session, Started, TrackedCall};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
+/// The size of a message beyond which a read is refused. A write has already had its effect, so its reply may be longer.
+const READ_BYTES_MAX: usize = 64 << 20;
 /// The number of calls whose rows are prefetched together.
 const PREFETCHED: usize = 16;
 
@@ -43,7 +45,6 @@ impl Host {
                 self.run_calls(&calls).await
             };
             let (mut message, mut scratch) = (Vec::new(), Vec::new());
-            let limit = max_bytes.saturating_sub(ERRORS_BYTES);
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
                 let (start, version) = (message.len(), call.caller.version);
                 // The sender may run a version that lacks these failures.
@@ -59,6 +60,12 @@ impl Host {
                     other => other,
                 };
                 wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
+                let limit = if call.only_reads && !lost_replies::is_rebuild(call) {
+                    max_bytes.min(READ_BYTES_MAX)
+                } else {
+                    max_bytes
+                };
+                let limit = limit.saturating_sub(ERRORS_BYTES);
                 if message.len() > limit {
                     let error = too_large(call, message.len() - start, limit);
                     message.truncate(start);

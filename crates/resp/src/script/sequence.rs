@@ -18,7 +18,7 @@ use crate::protocol::{Args, ArgsBuf, Version};
 const NAME: [&[u8]; 2] = [b"EVALSHA", b"sequence"];
 /// A script that needs longer fails the sequence. It then runs alone, where `SCRIPT KILL` can stop it.
 const RUN_TIME_MAX: Duration = Duration::from_millis(500);
-/// Larger replies could exceed a message between nodes, and be lost. The scripts then run in turn.
+/// With larger replies, the scripts run in turn.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const TOO_LARGE: Answer = Answer::error("ERR the replies of these scripts are too large to travel together");
 

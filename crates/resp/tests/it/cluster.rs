@@ -195,3 +195,21 @@ fn field_expiry_is_refused_below_its_format_level() {
     assert_eq!(client.say("HTTL h FIELDS 2 f token"), Reply::Array(vec![Reply::Int(-1), Reply::Int(-2)]));
     runtime.block_on(node.shutdown());
 }
+
+#[test]
+fn a_pop_returns_more_than_fits_in_a_message_between_nodes() {
+    const ELEMENTS: usize = 66;
+    on_three_nodes("long-pop-cluster", false, |nodes| {
+        let [mut near, mut far] = [0, 2].map(|node| Client::connect(nodes[node].resp_addr().unwrap()));
+        assert_eq!(near.say("T.PLACE db0 COPIES n1 STORAGE ram"), Reply::OK);
+        let element = vec![7; 1 << 20];
+        for _ in 0..ELEMENTS {
+            near.call(&[b"RPUSH", &b"list"[..], &element]);
+        }
+        assert!(matches!(far.say("LRANGE list 0 -1"), Reply::Error(text) if text.starts_with("TOOLARGE")));
+        far.send(&["LPOP", "list", "100"]);
+        assert!(far.rest_starts_with(format!("*{ELEMENTS}\r\n").as_bytes()));
+        let encoded = [b"$1048576\r\n", &element[..], b"\r\n"].concat();
+        assert!((0..ELEMENTS).all(|_| far.rest_starts_with(&encoded)));
+    });
+}

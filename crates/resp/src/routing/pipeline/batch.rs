@@ -24,7 +24,7 @@ use crate::session::{BATCH, Session};
 /// Only commands of the same kind share a batch.
 #[derive(PartialEq)]
 pub(super) enum Kind {
-    /// Reads do not travel with writes, whose replies could then be lost because the message is too large.
+    /// Reads do not travel with writes, because only the replies to reads may be refused for their size.
     Commands {
         only_reads: bool,
         group: u32,

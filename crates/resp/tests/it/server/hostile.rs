@@ -193,6 +193,35 @@ fn a_reply_above_the_output_limit_is_not_encoded() {
 }
 
 #[test]
+fn the_output_limit_does_not_discard_popped_elements() {
+    let server = serve(|config| {
+        config.bounds.output_normal = OutputLimit { hard: 1_000, soft: 0, soft_seconds: 0 };
+    });
+    let (mut client, element) = (Client::connect(server.local_addr()), "e".repeat(2_000));
+    client.call(&["RPUSH", "list", &element, &element, &element]);
+    let popped = Reply::Array(vec![Reply::bulk(element.as_str())]);
+    assert_eq!(client.say("LPOP list 1"), popped);
+    assert_eq!(client.call(&["EVAL", "return redis.call('LPOP', 'list', 1)", "0"]), popped);
+    client.say("MULTI");
+    client.say("LPOP list");
+    assert_eq!(client.say("EXEC"), popped);
+}
+
+#[test]
+fn a_script_whose_reply_is_refused_pops_nothing() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    client.say("RPUSH list a b");
+    let script = "local t = redis.call('LPOP', 'list', 2) for _ = 1, 200 do t = {t} end return t";
+    let refused = client.call(&["EVAL", script, "0"]);
+    assert!(matches!(&refused, Reply::Error(text) if text.contains("No writes were applied")), "{refused:?}");
+    client.say("MULTI");
+    client.call(&["EVAL", script, "0"]);
+    assert_eq!(client.say("EXEC"), refused);
+    assert_eq!(client.say("LLEN list"), Reply::Int(2));
+}
+
+#[test]
 fn random_bytes_end_in_an_error_or_nothing() {
     let server = serve(|_| {});
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
