@@ -3,6 +3,9 @@
 //! A request authenticates with a browser session or a password. If no password is set, every caller is
 //! `default`.
 
+mod backup_rights;
+mod table_rights;
+
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -21,6 +24,8 @@ use crate::route::Shared;
 use crate::show::decoded;
 use crate::throttle::WAIT_MAX;
 use crate::upload;
+pub(crate) use backup_rights::JobOwners;
+pub(crate) use table_rights::TableRights;
 
 /// The user assumed when no name is given.
 pub(crate) const DEFAULT: &str = "default";
@@ -79,7 +84,7 @@ impl Caller {
         if node.may_write(&self.user, table) { Ok(()) } else { Err(self.permission_error("write", table)) }
     }
 
-    fn permission_error(&self, what: &str, table: &str) -> Refused {
+    pub(crate) fn permission_error(&self, what: &str, table: &str) -> Refused {
         let user = &self.user;
         forbidden(format!("user {user} may not {what} the table {table:?}; permissions are set with --user"))
     }

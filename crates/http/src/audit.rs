@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -22,6 +23,7 @@ use mnemon_table::diagnostics::AuditedChange;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::access::Caller;
 use crate::api::{self, AuditEntry};
 use crate::draft;
 use crate::journal::{Journal, to_json_line};
@@ -233,13 +235,21 @@ impl Drop for Pending {
     }
 }
 
-/// `GET /api/v1/audit?limit=N`
-pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
+/// `GET /api/v1/audit?limit=N`. An entry may name any table, so a user with limited rights sees only its own.
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
     match parse_limit(&query.unwrap_or_default()) {
         Ok(limit) => {
             run_blocking(shared.node, move |node| {
                 shared.audit.collect(node.catalog());
-                json(StatusCode::OK, &api::Audit { entries: shared.audit.latest(node.name(), limit) })
+                let (mut entries, reads_all) =
+                    (shared.audit.latest(node.name(), RETAINED_MAX), caller.rights(node).reads_all());
+                entries.retain(|entry| reads_all || entry.user == caller.user);
+                let entries = entries.split_off(entries.len().saturating_sub(limit));
+                json(StatusCode::OK, &api::Audit { entries })
             })
             .await
         }

@@ -10,7 +10,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CON
 use axum::response::{IntoResponse, Response};
 use mnemon_backup::{BackupError, Backups, SUFFIX, Task, table_of_label};
 
-use crate::access::Caller;
+use crate::access::{Caller, forbidden};
 use crate::api::Uploaded;
 use crate::audit::AuditedAction;
 use crate::backups::{refusal, start};
@@ -35,9 +35,15 @@ pub(crate) async fn download(
             .into_iter()
             .find(|listed| listed.name == name)
             .ok_or_else(|| BackupError::Missing(name.to_owned()))?;
-        let check = |label: &String| caller.check_read(&*shared.node, table_of_label(label));
-        if let Err(refused) = listed.header?.meta.tables.iter().try_for_each(check) {
-            return Ok(refused.into_response());
+        if !listed
+            .header?
+            .meta
+            .tables
+            .iter()
+            .all(|label| caller.rights(&*shared.node).reads(table_of_label(label)))
+        {
+            let message = format!("user {} may not read all tables of the backup {name:?}", caller.user);
+            return Ok(forbidden(message).into_response());
         }
         tracing::info!(name, user = caller.user, "a backup is being downloaded");
         let headers = [
@@ -70,14 +76,24 @@ pub(crate) async fn upload(
 /// `POST /api/v1/backups/NAME/finish-upload`
 pub(crate) async fn finish_upload(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     Path(name): Path<String>,
 ) -> Response {
-    start(&shared, &audited, Task::FinishUpload(name))
+    start(&shared, &caller, &audited, Task::FinishUpload(name)).await
 }
 
 /// `POST /api/v1/backups/NAME/delete`
-pub(crate) async fn delete(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
+pub(crate) async fn delete(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Response {
+    if let Ok(backups) = backups(&shared)
+        && let Err(refused) = caller.check_delete(&*shared.node, backups, &name).await
+    {
+        return refused.into_response();
+    }
     let removed = async { backups(&shared)?.remove_unused(&name).await }.await;
     removed.map_or_else(|cause| refusal(&cause), |()| json(StatusCode::OK, &true))
 }

@@ -33,7 +33,11 @@ use crate::stream;
 const SNAPSHOT_TTL_MS: u64 = 24 * 3_600_000;
 
 /// `GET /api/v1/backups`. With `?everywhere`, also lists the other nodes' cluster backups and the object store.
-pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
     let Some(backups) = shared.node.backups() else { return refusal(&BackupError::NoDirectory) };
     let mut list = match backups.describe().await {
         Ok(here) => {
@@ -52,12 +56,14 @@ pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery
         }
         list.backups.sort_by(|one, other| one.name.cmp(&other.name));
     }
+    caller.limit_backups(&*shared.node, &mut list);
     json(StatusCode::OK, &list)
 }
 
 /// `POST /api/v1/backups`
 pub(crate) async fn create(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     body: Bytes,
 ) -> Response {
@@ -68,21 +74,23 @@ pub(crate) async fn create(
     let api::NewBackup { name, tables, scope } = wanted;
     let task =
         if scope.is_node() { Task::Create { name, tables } } else { Task::CreateCluster { name, tables } };
-    start(&shared, &audited, task)
+    start(&shared, &caller, &audited, task).await
 }
 
 /// `POST /api/v1/backups/NAME/verify`
 pub(crate) async fn verify(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     Path(name): Path<String>,
 ) -> Response {
-    start(&shared, &audited, Task::Verify(name))
+    start(&shared, &caller, &audited, Task::Verify(name)).await
 }
 
 /// `POST /api/v1/backups/NAME/restore`
 pub(crate) async fn restore(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     Path(name): Path<String>,
     body: Bytes,
@@ -93,32 +101,42 @@ pub(crate) async fn restore(
     };
     start(
         &shared,
+        &caller,
         &audited,
         match wanted.at_next_start {
             true => Task::RestoreAtNextStart(name, wanted.plan),
             false => Task::Restore(name, wanted.plan),
         },
     )
+    .await
 }
 
 /// `POST /api/v1/backups/NAME/restore-as`
 pub(crate) async fn restore_as(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Response {
     match parsed(&body) {
-        Ok(renaming) => start(&shared, &audited, Task::RestoreAs(name, renaming)),
+        Ok(renaming) => start(&shared, &caller, &audited, Task::RestoreAs(name, renaming)).await,
         Err(cause) => bad_body(&cause),
     }
 }
 
 /// `POST /api/v1/backups/NAME/plan`
-pub(crate) async fn plan(State(shared): State<Shared>, Path(name): Path<String>, body: Bytes) -> Response {
+pub(crate) async fn plan(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Response {
     match parsed::<api::Restore>(&body) {
         // A plan changes nothing, so it is not audited.
-        Ok(wanted) => start(&shared, &AuditedAction::default(), Task::Preview(name, wanted.plan)),
+        Ok(wanted) => {
+            start(&shared, &caller, &AuditedAction::default(), Task::Preview(name, wanted.plan)).await
+        }
         Err(cause) => bad_body(&cause),
     }
 }
@@ -135,6 +153,7 @@ pub(crate) async fn cancel(State(shared): State<Shared>) -> Response {
 /// `GET /api/v1/jobs/ID`. With `?wait`, responds when the job ends or after a few seconds.
 pub(crate) async fn job(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
@@ -144,7 +163,7 @@ pub(crate) async fn job(
         Ok(id) => backups.job_ended(id, within).await,
         Err(_) => None,
     };
-    match found {
+    match found.and_then(|job| shared.job_owners.limit(&*shared.node, &caller, job)) {
         Some(job) => json(StatusCode::OK, &job),
         None => fail(
             StatusCode::NOT_FOUND,
@@ -248,11 +267,20 @@ fn options_of(query: &str) -> Result<(TextOptions, bool), BackupError> {
     Ok((options, is_for_spreadsheet))
 }
 
-pub(crate) fn start(shared: &Shared, audited: &AuditedAction, task: Task) -> Response {
+pub(crate) async fn start(
+    shared: &Shared,
+    caller: &Caller,
+    audited: &AuditedAction,
+    mut task: Task,
+) -> Response {
     let Some(backups) = shared.node.backups() else { return refusal(&BackupError::NoDirectory) };
+    if let Err(refused) = caller.admit_task(&*shared.node, backups, &mut task).await {
+        return refused.into_response();
+    }
     match backups.start(task) {
         Ok(job) => {
             audited.set_job(&job);
+            shared.job_owners.record(&job, caller);
             json(StatusCode::ACCEPTED, &job)
         }
         Err(cause) => refusal(&cause),

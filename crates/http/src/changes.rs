@@ -13,9 +13,13 @@ use crate::peers;
 use crate::route::{Shared, json};
 
 /// `GET /api/v1/changes`
-pub(crate) async fn list(State(shared): State<Shared>) -> Response {
-    let failed = shared.node.catalog().admin().failed_jobs().into_iter().map(show).collect();
-    json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()), failed })
+pub(crate) async fn list(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
+    let (catalog, rights) = (shared.node.catalog(), caller.rights(&*shared.node));
+    let mut changes = shown(catalog);
+    let mut failed = catalog.admin().failed_jobs().into_iter().map(show).collect();
+    rights.limit_changes(&mut changes);
+    rights.limit_changes(&mut failed);
+    json(StatusCode::OK, &api::Changes { changes, failed })
 }
 
 /// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. If the rollback does not finish in time, the response

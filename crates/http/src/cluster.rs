@@ -1,5 +1,6 @@
 //! HTTP handlers for cluster membership and recovery.
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -7,7 +8,7 @@ use axum::response::Response;
 
 use crate::backups::{bad_body, parsed};
 use crate::route::{Shared, json};
-use crate::{api, peers};
+use crate::{Caller, api, peers};
 
 /// `GET /api/v1/nodes`
 pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
@@ -21,9 +22,10 @@ pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
 }
 
 /// `GET /api/v1/cluster`
-pub(crate) async fn report(State(shared): State<Shared>) -> Response {
+pub(crate) async fn report(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
     let answers = peers::ask_reachable(&shared.node, "status?").await.into_iter();
     let nodes = answers.map(|(name, status): (_, api::Status)| {
+        let status = caller.rights(&*shared.node).limit_status(status);
         let api::Status { version, unreachable, failures, changes, .. } = status.clone();
         api::NodeReport { name, version, unreachable, failures, changes, status: Some(status) }
     });
@@ -55,8 +57,17 @@ pub(crate) async fn forget(State(shared): State<Shared>, Path(name): Path<String
 }
 
 /// `GET /api/v1/placement`
-pub(crate) async fn placement(State(shared): State<Shared>) -> Response {
-    let groups = shared.node.probed_placement().await;
+pub(crate) async fn placement(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    let mut groups = shared.node.probed_placement().await;
+    let rights = caller.rights(&*shared.node);
+    for group in &mut groups {
+        group.tables.retain(|table| rights.reads(table));
+        group.partitions.retain(|partition| rights.reads(partition));
+        group.moving.retain(|table, _| rights.reads(table));
+    }
     json(StatusCode::OK, &api::Placement { groups })
 }
 

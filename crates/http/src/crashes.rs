@@ -1,19 +1,27 @@
 //! The crash reports of a node's processes.
 
+use axum::Extension;
 use axum::extract::{RawQuery, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use mnemon_otp::{CrashReport, SupervisorAction, System};
 
 use crate::api::{Crash, Crashes};
 use crate::journal::to_json_line;
 use crate::route::Shared;
-use crate::{MonitoredNode, peers};
+use crate::{Caller, MonitoredNode, peers};
 
 /// Longer exit reasons are truncated.
 const REASON_CHARS_MAX: usize = 2_000;
 
 /// `GET /api/v1/crashes`
-pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    if let Err(refused) = caller.rights(&*shared.node).check_reads_all("a crash report") {
+        return refused.into_response();
+    }
     peers::relay(shared, "crashes", &query.unwrap_or_default()).await
 }
 

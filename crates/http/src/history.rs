@@ -255,9 +255,9 @@ impl State {
         let points = self.tiers.points(question.from_ms, question.to_ms, now_ms);
         let values = |name: &String| {
             let column = columns.iter().find(|column| column.name.name == *name).ok_or_else(|| {
-                let names: Vec<&str> = columns.iter().map(|column| column.name.name.as_str()).collect();
-                let message =
-                    format!("there is no series {name:?} on {node}; the series are: {}", names.join(", "));
+                let message = format!(
+                    "there is no series {name:?} on {node}; GET /api/v1/metrics/series lists the names"
+                );
                 Failure::new(ErrorCode::NoSeries, message)
             })?;
             let value = |row: &Row| row.values.get(column.at).copied().filter(|value| !value.is_nan());

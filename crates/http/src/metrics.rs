@@ -13,8 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use mnemon_backup::Backups;
 use mnemon_platform::system;
-use mnemon_table::{Catalog, Table, TableInfo};
+use mnemon_table::{Catalog, Table, TableError, TableInfo};
 
+use crate::access::TableRights;
 use crate::api::Severity;
 use crate::exposition::{Exposition, Kind};
 use crate::history::Machine;
@@ -49,17 +50,19 @@ impl HttpStats {
     }
 }
 
-/// All metrics as text. O(tables × shards).
-pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
+/// All metrics as text, without those of tables that the caller may not read. O(tables × shards).
+pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats, rights: TableRights<'_>) -> String {
     let mut text = Exposition::default();
     write_node_metrics(node, &mut text);
     write_check_metrics(&node.checks(), &mut text);
-    write_alarm_metrics(node, &mut text);
+    write_alarm_metrics(node, rights, &mut text);
     cluster::write_cluster_metrics(node, &mut text);
-    table_latency::write_table_latencies(node.catalog(), &mut text);
+    table_latency::write_table_latencies(node.catalog(), rights, &mut text);
     write_commit_metrics(node, &mut text);
-    write_table_metrics(&node.catalog().directory().tables_here(), &mut text);
-    write_damage_metrics(node.catalog(), &mut text);
+    let tables = node.catalog().directory().tables_here();
+    let readable = Vec::from_iter(tables.iter().filter(|table| rights.reads(&table.name())).cloned());
+    write_table_metrics(&readable, &mut text);
+    write_damage_metrics(node.catalog(), rights, &mut text);
     let help = "Running or queued table changes: index builds, transforms, and moves between RAM and disk.";
     // Every node lists all jobs, but counts only its own.
     let changes = node.catalog().admin().changes();
@@ -104,11 +107,14 @@ fn write_check_metrics(checks: &[Check], text: &mut Exposition) {
 }
 
 /// Reports only this node's alarms. Other nodes export their own.
-fn write_alarm_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
+fn write_alarm_metrics(node: &dyn MonitoredNode, rights: TableRights<'_>, text: &mut Exposition) {
     let alarms = node.alarm_log().map(|log| log.raised(node)).unwrap_or_default();
     let help = "Active alarms of this node: 1 is a warning, 2 is critical.";
     let mut metric = text.metric("mnemon_alarm", Kind::Gauge, help);
-    for alarm in &alarms {
+    let is_hidden = |subject: &str| {
+        !rights.reads(subject) && !matches!(node.catalog().get(subject), Err(TableError::NoTable(_)))
+    };
+    for alarm in alarms.iter().filter(|alarm| alarm.subject.is_empty() || !is_hidden(&alarm.subject)) {
         let value = if alarm.severity == Severity::Critical { 2 } else { 1 };
         metric.sample("", &[("alarm", &alarm.name), ("subject", &alarm.subject)], value);
     }
@@ -174,7 +180,7 @@ fn write_table_metrics(tables: &[Arc<Table>], text: &mut Exposition) {
 }
 
 /// Writes the counts of unreadable data, and one sample per damaged table, up to the label limit.
-fn write_damage_metrics(catalog: &Catalog, text: &mut Exposition) {
+fn write_damage_metrics(catalog: &Catalog, rights: TableRights<'_>, text: &mut Exposition) {
     let help = "Records that searches have left out because the program's Rust type cannot decode them.";
     text.single("mnemon_records_skipped_total", Kind::Counter, help, catalog.type_faults().skipped_records());
     let damaged = catalog.damaged();
@@ -182,7 +188,7 @@ fn write_damage_metrics(catalog: &Catalog, text: &mut Exposition) {
     text.single("mnemon_tables_damaged", Kind::Gauge, help, damaged.len());
     let help = "Always 1; the label names a table that is unavailable because of a damaged file.";
     let mut metric = text.metric("mnemon_table_damaged", Kind::Gauge, help);
-    for of in damaged.iter().take(TABLE_LABELS_MAX) {
+    for of in damaged.iter().filter(|of| rights.reads(&of.table)).take(TABLE_LABELS_MAX) {
         metric.sample("", &[("table", &of.table)], 1);
     }
 }

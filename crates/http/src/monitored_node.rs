@@ -326,6 +326,16 @@ pub trait MonitoredNode: Send + Sync + 'static {
         true
     }
 
+    /// Whether a user may read every table, whatever its name. By default, only `default` may.
+    fn may_read_all(&self, user: &str) -> bool {
+        user == DEFAULT
+    }
+
+    /// Whether a user may write every table, whatever its name. By default, only `default` may.
+    fn may_write_all(&self, user: &str) -> bool {
+        user == DEFAULT
+    }
+
     /// Whether a user may write the records of a table.
     fn may_write(&self, _user: &str, _table: &str) -> bool {
         true

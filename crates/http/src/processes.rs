@@ -51,8 +51,9 @@ pub(crate) async fn details(
     Path(pid): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    // A state may contain sensitive data, so it requires the operator role.
-    let word = if caller.role >= Role::Operator { "process-state" } else { "process" };
+    // A state may contain data of any table.
+    let may_see_state = caller.role >= Role::Operator && caller.rights(&*shared.node).reads_all();
+    let word = if may_see_state { "process-state" } else { "process" };
     match peers::take_node(&query.unwrap_or_default()) {
         Ok((node, rest)) if rest.is_empty() => {
             let name = node.unwrap_or_else(|| shared.node.name().to_owned());

@@ -13,7 +13,7 @@ use mnemon_table::{Catalog, TableError};
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::access::Caller;
+use crate::access::{Caller, JobOwners};
 use crate::api::Failure;
 use crate::audit::AuditLog;
 use crate::cluster_tables::Reports;
@@ -37,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) audit: Arc<AuditLog>,
+    pub(crate) job_owners: Arc<JobOwners>,
     /// Whether the server is stopping.
     pub(crate) stopped: watch::Receiver<bool>,
 }
@@ -60,16 +61,19 @@ pub(crate) async fn probe(probe: Probe, State(shared): State<Shared>, RawQuery(q
     plain(status, "text/plain; charset=utf-8", finding.text)
 }
 
-pub(crate) async fn metrics(State(shared): State<Shared>) -> Response {
+pub(crate) async fn metrics(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
     let stats = shared.stats.clone();
     run_blocking(shared.node, move |node| {
-        plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats))
+        plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats, caller.rights(node)))
     })
     .await
 }
 
-pub(crate) async fn status(State(shared): State<Shared>) -> Response {
-    run_blocking(shared.node, |node| json(StatusCode::OK, &show::status(node))).await
+pub(crate) async fn status(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
+    run_blocking(shared.node, move |node| {
+        json(StatusCode::OK, &caller.rights(node).limit_status(show::status(node)))
+    })
+    .await
 }
 
 pub(crate) async fn tables(

@@ -114,6 +114,7 @@ impl HttpServer {
             sessions: Arc::default(),
             throttle: Arc::default(),
             audit,
+            job_owners: Arc::default(),
             stopped,
         };
         let connection_server = ConnectionServer {

@@ -403,6 +403,14 @@ impl MonitoredNode for NodeMonitor {
         self.clients.accounts().may_read(user, table)
     }
 
+    fn may_read_all(&self, user: &str) -> bool {
+        self.clients.accounts().may_read_all(user)
+    }
+
+    fn may_write_all(&self, user: &str) -> bool {
+        self.clients.accounts().may_write_all(user)
+    }
+
     fn admits_import(&self, bytes: usize) -> bool {
         self.clients.host().is_none_or(|host| host.admits_import(bytes))
     }

@@ -193,7 +193,7 @@ fn users_do_what_their_role_and_their_rights_allow_and_the_audit_outlives_a_rest
 
     let audit = |node: &Running| {
         let mut ctl = binary();
-        ctl.args(["ctl", "audit", "--user", "vera", "--connect", &node.http()]).env("MNEMON_PASSWORD", "v");
+        ctl.args(["ctl", "audit", "--connect", &node.http()]).env("MNEMON_PASSWORD", "s3cret");
         String::from_utf8(finished(&mut ctl).stdout).expect("it is text")
     };
     let before = audit(&node);
@@ -203,6 +203,66 @@ fn users_do_what_their_role_and_their_rights_allow_and_the_audit_outlives_a_rest
     assert!(!before.contains("hidden") && !before.contains("T.MATCH"), "{before}");
     drop(node);
     assert_eq!(audit(&start()), before);
+}
+
+#[test]
+fn a_restore_needs_rights_on_its_source_and_its_target() {
+    let data = place("console-restore-rights");
+    let mut command = binary_on(&data);
+    command.args(["--http", "127.0.0.1:0", "--role", "ada=admin"]);
+    let node = Running::start(
+        command.env("MNEMON_PASSWORD", "s3cret").env("MNEMON_USER", "ada:a:rw:orders*:r:prices"),
+    );
+    let [default, ada] = ["Bearer s3cret", "Basic YWRhOmE="].map(|user| [format!("authorization: {user}")]);
+    let get = |user: &[String], path: &str| request(&node, &format!("GET /api/v1/{path}"), user, "");
+    // Returns the refusal, or the job after its end.
+    let run = |user: &[String], path: &str, body: Value| {
+        let answer = request(&node, &format!("POST /api/v1/{path}"), user, &body.to_string());
+        let started: Value = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
+        let Some(id) = started["id"].as_u64() else { return answer };
+        let states = std::iter::repeat_with(|| get(user, &format!("jobs/{id}?wait")));
+        states.take(20).find(|job| !job.contains("\"running\"")).expect("the job ends")
+    };
+    let mut client = node.connect();
+    for line in ["AUTH s3cret", "T.WAIT 30000 db0", "T.CREATE orders", "T.CREATE prices", "T.CREATE salaries"]
+    {
+        client.ask(line, "+OK\r\n");
+    }
+    run(&default, "backups", json!({ "name": "all" }));
+    run(&default, "backups", json!({ "name": "own", "tables": ["orders"] }));
+    run(&default, "backups", json!({ "name": "payroll", "tables": ["salaries"] }));
+    let only = |table: &str| json!({ "plan": { "default": "skip", "tables": { table: "clear" } } });
+    for (path, body) in [
+        ("all/restore-as", json!({ "table": "salaries", "name": "orders2" })),
+        ("all/restore-as", json!({ "table": "orders", "name": "public" })),
+        ("all/restore", json!({})),
+        ("all/restore", json!({ "at_next_start": true })),
+        ("all/restore", only("prices")),
+        ("all/plan", only("salaries")),
+        ("all/delete", json!({})),
+    ] {
+        let refused = run(&ada, &format!("backups/{path}"), body);
+        assert!(refused.contains("NOPERM"), "{path}: {refused}");
+    }
+    for (path, body) in [
+        ("all/restore-as", json!({ "table": "prices", "name": "orders2" })),
+        ("all/restore", only("orders")),
+        ("own/restore", json!({})),
+        ("all/plan", json!({})),
+        ("all/verify", json!({})),
+    ] {
+        let job = run(&ada, &format!("backups/{path}"), body);
+        assert!(
+            job.contains("\"done\"") && job.contains("orders") && !job.contains("salaries"),
+            "{path}: {job}"
+        );
+    }
+    let listed = get(&ada, "backups");
+    assert!(
+        listed.contains("orders") && !listed.contains("salaries") && !listed.contains("payroll"),
+        "{listed}"
+    );
+    assert!(get(&ada, "jobs/1").contains("NOJOB"));
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) async fn plain(
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
         return refused.into_response();
     }
-    let warnings = logs::warnings(shared.node.clone(), LINES).await;
+    let warnings = logs::warnings(shared.node.clone(), &caller, LINES).await;
     let reports = Reports::gather(&shared.node, "").await;
     let shown = mnemon_platform::spawn_blocking(move || {
         let node = &*shared.node;

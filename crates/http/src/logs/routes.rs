@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 
 use super::NodeLines;
 use super::filter::{Filter, Query};
 use super::merge::{Reply, merge};
+use crate::access::Caller;
 use crate::api::{ErrorCode, Failure, Logs, MissingNode};
 use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, NodeReply};
@@ -29,7 +31,14 @@ pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String,
 }
 
 /// `GET /api/v1/logs`
-pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    if let Err(refused) = caller.rights(&*shared.node).check_reads_all("the log") {
+        return refused.into_response();
+    }
     let found = match Query::read(&query.unwrap_or_default()) {
         Ok(query) => collect(shared.node, query).await,
         Err(failure) => Err(failure),
@@ -42,7 +51,11 @@ pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery
 }
 
 /// The last warnings and errors of all nodes.
-pub(crate) async fn warnings(node: Arc<dyn MonitoredNode>, limit: usize) -> Logs {
+pub(crate) async fn warnings(node: Arc<dyn MonitoredNode>, caller: &Caller, limit: usize) -> Logs {
+    if let Err(refused) = caller.rights(&*node).check_reads_all("the log") {
+        let missing = vec![MissingNode { node: node.name().to_owned(), cause: refused.message.into_owned() }];
+        return Logs { missing, ..Logs::default() };
+    }
     let filter = Filter { level: "warn".to_owned(), limit, ..Filter::default() };
     // This can fail only for a query that names a node.
     collect(node, Query { filter, ..Query::default() }).await.unwrap_or_default()

@@ -135,7 +135,7 @@ fn the_largest_tables_are_reported_by_name() {
     assert_eq!(points_of(&node, "table_rows%3Aa%3Ab", 30), [(1, Some(3.0))]);
     assert_eq!(points_of(&node, "table_rows:(other)", 30), [(1, Some(0.0))]);
     let refused = ask(&node, "history?series=table_rows:none").expect_err("there is none");
-    assert!(refused.error == "NOSERIES" && refused.message.contains("table_rows:small"), "{refused:?}");
+    assert!(refused.error == "NOSERIES" && refused.message.contains("metrics/series"), "{refused:?}");
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn the_paths_list_the_series_and_report_errors() {
     assert_eq!((history.node.as_str(), history.step_ms, history.series.len()), ("shop1", MINUTE_MS, 2));
     assert_eq!(history.times_ms.len(), history.series.first().expect("a series").values.len());
     for (query, status, word) in [
-        ("history?series=nothing", 404, "latency_p99.9"),
+        ("history?series=nothing", 404, "metrics/series"),
         ("history", 400, "series="),
         ("history?series=commands&from=yesterday", 400, "milliseconds"),
         ("history?series=commands&node=other", 409, "not in a cluster"),

@@ -242,3 +242,26 @@ fn the_tables_of_the_cluster_come_in_pages_and_only_to_users_who_may_read_them()
     assert_eq!(list("default", "?limit=1&after=orders"), ("stock".to_owned(), None));
     assert_eq!(site.ask("GET", "/api/v1/cluster/tables/stock", Some("vera"), "").status, 403);
 }
+
+#[test]
+fn logs_metrics_and_the_audit_show_nothing_of_other_tables() {
+    let history = Some(std::sync::Arc::new(mnemon_http::History::open(None)));
+    let node = MockNode { password: Some("default"), are_users_unlimited: false, history, ..MockNode::new() };
+    let (site, node) = TestServer::start(HttpConfig::default(), node);
+    for (table, user) in [("orders", "ada"), ("stock", "default")] {
+        site.runtime.block_on(node.catalog.admin().create(Schema::builder(table).build().unwrap())).unwrap();
+        let path = format!("/api/v1/tables/{table}/import");
+        assert_eq!(site.ask("POST", &path, Some(user), r#"{"key":1,"val":2}"#).status, 200);
+    }
+    for path in ["/metrics", "/api/v1/audit", "/api/v1/metrics/series", "/console/plain"] {
+        let [all, limited] = ["default", "ada"].map(|user| site.ask("GET", path, Some(user), "").body);
+        assert!(
+            all.contains("stock") && limited.contains("orders") && !limited.contains("stock"),
+            "{path}: {all}"
+        );
+    }
+    for path in ["logs", "crashes", "metrics/history?series=table_rows%3Astock"] {
+        let status = |user| site.ask("GET", &format!("/api/v1/{path}"), Some(user), "").status;
+        assert_eq!((status("default"), status("ada")), (200, 403), "{path}");
+    }
+}

@@ -27,6 +27,8 @@ pub(crate) struct MockNode {
     pub(crate) commands: AtomicU64,
     pub(crate) history: Option<Arc<History>>,
     pub(crate) logs: Option<LogBuffer>,
+    /// Whether [`USERS`] may see what covers all tables.
+    pub(crate) are_users_unlimited: bool,
 }
 
 /// The users other than `default`, each with a role and the one table that it may read. The password equals
@@ -50,6 +52,7 @@ impl MockNode {
             commands: AtomicU64::new(42),
             history: None,
             logs: None,
+            are_users_unlimited: true,
         }
     }
 }
@@ -130,6 +133,10 @@ impl MonitoredNode for MockNode {
 
     fn may_read(&self, user: &str, table: &str) -> bool {
         USERS.iter().find(|(name, ..)| *name == user).is_none_or(|(.., readable)| *readable == table)
+    }
+
+    fn may_read_all(&self, user: &str) -> bool {
+        user == "default" || self.are_users_unlimited
     }
 
     fn may_write(&self, user: &str, table: &str) -> bool {
