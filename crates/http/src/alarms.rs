@@ -26,6 +26,7 @@ use crate::api::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, Severity};
 use crate::draft;
 use crate::journal::{Journal, to_json_line};
 use crate::monitored_node::MonitoredNode;
+pub use conditions::INCOMPLETE_IMPORT_PREFIX;
 use conditions::{conditions, hold_ms};
 pub use limits::{AlarmLimit, AlarmLimits};
 use measured::Measured;

@@ -75,7 +75,9 @@ mod trace;
 mod upload;
 
 pub use access::Caller;
-pub use alarms::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord, AlarmResponse, AlarmRule};
+pub use alarms::{
+    AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord, AlarmResponse, AlarmRule, INCOMPLETE_IMPORT_PREFIX,
+};
 pub use audit::AuditLog;
 pub use console::{CONSOLE_POLICY, console_file};
 pub use error::HttpError;

@@ -237,6 +237,12 @@ impl Directory {
         sorted(self.entries.keys().filter(is_user_table))
     }
 
+    /// Like [`table_names`](Self::table_names), for the names that start with `prefix`.
+    #[must_use]
+    pub fn tables_with_prefix(&self, prefix: &str) -> Vec<String> {
+        sorted(self.entries.keys().filter(|name| name.starts_with(prefix) && !self.is_partition(name)))
+    }
+
     /// The names of all replicated tables, including reserved names.
     #[must_use]
     pub fn shared_names(&self) -> Vec<String> {

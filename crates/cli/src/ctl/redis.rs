@@ -5,6 +5,7 @@ mod deadlines;
 mod export;
 mod following;
 mod lag;
+mod mark;
 mod sink;
 mod source;
 

@@ -313,3 +313,29 @@ fn hyperloglog_commands_are_replicated_during_an_import() {
     assert!(status.success(), "{log}");
     assert_eq!(run::<u64>(&mut ours, "PFCOUNT both"), 3);
 }
+
+#[test]
+fn the_data_of_a_killed_import_stays_marked_as_incomplete() {
+    let Some(redis) = Redis::start() else { return };
+    let (mut theirs, data) = (redis.client(), place("redis-killed"));
+    let node = start(&data);
+    theirs.pset_ex::<_, _, ()>("session", "x", 600_000).unwrap();
+    let follower =
+        Running::spawn(binary().args(["ctl", "import", "--connect", &node.http(), "--from", &redis.url()]));
+    wait_until(|| client_of(&node).exists::<_, bool>("session").unwrap());
+    drop(follower);
+    node.stop();
+
+    let (node, url) = (start(&data), redis.url());
+    let is_marked = || {
+        let alarms = binary().args(["ctl", "alarms", "--connect", &node.http()]).output().unwrap();
+        String::from_utf8_lossy(&alarms.stdout).contains("the import from")
+    };
+    wait_until(is_marked);
+    let again = ["ctl", "import", "--once", "--replace", "--from", &url];
+    refused(&node, &again, "did not finish");
+    redis::cmd("FLUSHALL").exec(&mut client_of(&node)).unwrap();
+    done(&node, &again);
+    assert!(client_of(&node).pttl::<_, i64>("session").unwrap() <= 600_000);
+    wait_until(|| !is_marked());
+}

@@ -3,12 +3,38 @@
 use crate::api::{Alarm, Severity};
 use crate::monitored_node::{Check, MonitoredNode, Weight};
 
-/// All current conditions: cluster problems, failing health checks and write-locked tables.
+/// A live import from Redis marks the data with a table whose name has this prefix, until it has finished.
+pub const INCOMPLETE_IMPORT_PREFIX: &str = "incomplete_import_from_";
+
+/// All current conditions: cluster problems, failing health checks, write-locked tables and unfinished imports.
 pub(super) fn conditions(node: &dyn MonitoredNode) -> Vec<Alarm> {
     let mut alarms = node.alarms();
     alarms.extend(node.checks().into_iter().filter_map(failed));
     alarms.extend(node.catalog().write_locked_tables().into_iter().map(write_locked));
+    alarms.extend(
+        node.catalog()
+            .directory()
+            .tables_with_prefix(INCOMPLETE_IMPORT_PREFIX)
+            .into_iter()
+            .map(import_incomplete),
+    );
     alarms
+}
+
+fn import_incomplete(table: String) -> Alarm {
+    let source = table.strip_prefix(INCOMPLETE_IMPORT_PREFIX).unwrap_or(&table);
+    Alarm {
+        name: "import_incomplete".to_owned(),
+        text: format!(
+            "the import from {source} has not finished, so keys may be missing or expire up to 24 hours late"
+        ),
+        cure: format!(
+            "If `mnemon ctl import` is still running, wait for it. Otherwise run FLUSHALL and import again, or accept \
+             the keys with T.DROP {table}."
+        ),
+        subject: table,
+        ..Alarm::default()
+    }
 }
 
 fn write_locked(table: String) -> Alarm {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::counts::{self, Sizes, sizes_of};
 use super::lag::Lag;
+use super::mark::Mark;
 use super::sink::{Sink, text_of};
 use super::source::{Source, SyncKind, as_source_error};
 use super::{Failed, OnExistingKeys, import_snapshot, progress_bar};
@@ -137,16 +138,20 @@ pub(in super::super) fn follow(
         )));
     }
     let mut sink = Sink::open(target, present, CATCH_UP_GRACE_MS)?;
+    let mark = Mark::check(&mut sink, &server.connect)?;
     let (source, begun) = Source::open(&server, None)?;
+    mark.set(&mut sink)?;
     let bar = progress_bar(if let SyncKind::Snapshot(Some(length)) = begun { length } else { 0 });
     let copied = copy(&server, source, &begun, &mut watch, &mut sink, once, &bar);
     bar.finish_and_clear();
     // Compare the key counts before removing the grace period. Redis counts expired keys that it has not
     // deleted yet, and until then the node still has those keys too.
+    let is_copied = copied.is_ok();
     let compared = copied.and_then(|there| counts::report(&mut sink, &there, one_shard));
     // Restore the true expiry times even if the import failed, because the imported keys stay on the node.
     let corrected = sink.set_grace(0, || ());
-    compared.and(corrected).and_then(|()| sink.check_skipped())
+    let finished = corrected.and_then(|()| if is_copied { mark.remove(&mut sink) } else { Ok(()) });
+    compared.and(finished).and_then(|()| sink.check_skipped())
 }
 
 /// Applies the snapshot and the changes. Returns the sizes of the source's databases as of the last change

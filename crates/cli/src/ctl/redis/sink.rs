@@ -126,6 +126,17 @@ impl Sink {
         replies.map_err(|cause| lost(&self.client, cause))
     }
 
+    /// Runs one command after all pending ones, and returns its reply.
+    pub(super) fn ask(&mut self, words: &[&str]) -> Result<Reply, CliError> {
+        self.flush_and_wait()?;
+        self.client.ask(words).map_err(|cause| lost(&self.client, cause))
+    }
+
+    /// Whether the node had any keys before the import.
+    pub(super) fn had_keys(&self) -> bool {
+        self.before.values().any(|keys| *keys > 0)
+    }
+
     /// How many keys were sent.
     pub(super) fn keys(&self) -> u64 {
         self.keys
