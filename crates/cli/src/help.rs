@@ -45,7 +45,7 @@ const EXAMPLES: &[&str] = &[
     "ctl restore --file /mnt/copy.backup --dry-run",
     "ctl restore before-upgrade --tables carts --mode keep",
     "ctl export users users.csv",
-    "ctl export users users.csv --spreadsheet",
+    "ctl export users users.csv --plain --no-expiry",
     "ctl export --rdb dump.rdb",
     "ctl import users users.csv",
     "ctl import --from redis://127.0.0.1:6379 --once",

@@ -17,8 +17,8 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use mnemon_backup::text::{TextFormat, TextOptions, export, export_for_spreadsheet, import_reporting};
-use mnemon_backup::{BackupError, Progress, Task};
+use mnemon_backup::text::{Export, TextFormat, TextOptions, import_reporting};
+use mnemon_backup::{BackupError, Task};
 use mnemon_table::{TableError, check_whole};
 use serde::de::DeserializeOwned;
 
@@ -27,10 +27,6 @@ use crate::api::{self, Failure};
 use crate::audit::AuditedAction;
 use crate::route::{Shared, json};
 use crate::stream;
-
-/// How long an export may hold its snapshot. A long limit is safe, because a stalled reader is disconnected
-/// much earlier and the store limits the memory that snapshots retain.
-const SNAPSHOT_TTL_MS: u64 = 24 * 3_600_000;
 
 /// `GET /api/v1/backups`. With `?everywhere`, also lists the other nodes' cluster backups and the object store.
 pub(crate) async fn list(
@@ -173,7 +169,7 @@ pub(crate) async fn job(
     }
 }
 
-/// `GET /api/v1/tables/NAME/export?format=jsonl|csv&expiry`
+/// `GET /api/v1/tables/NAME/export?format=jsonl|csv&plain&no_expiry`
 pub(crate) async fn export_table(
     State(shared): State<Shared>,
     Extension(caller): Extension<Caller>,
@@ -183,25 +179,16 @@ pub(crate) async fn export_table(
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
     }
-    let (options, is_for_spreadsheet) = match options_of(&query.unwrap_or_default()) {
+    let options = match options_of(&query.unwrap_or_default()) {
         Ok(options) => options,
         Err(cause) => return refusal(&cause),
     };
-    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
-        return refusal(&cause.into());
-    }
-    let catalog = shared.node.catalog().clone();
-    let moment = catalog.admin().moment_of(Some(std::slice::from_ref(&name)), SNAPSHOT_TTL_MS).await;
-    let table = match moment.table(&catalog, &name) {
-        Ok(table) => table.clone(),
-        Err(cause) => return refusal(&cause.into()),
+    let export = match Box::pin(Export::open(shared.node.catalog(), &name)).await {
+        Ok(export) => export,
+        Err(cause) => return refusal(&cause),
     };
     let body = stream::written_by(move |out| {
-        let exported = match is_for_spreadsheet {
-            true => export_for_spreadsheet(&moment, &table, options.expiry, out, &Progress::default()),
-            false => export(&moment, &table, options, out, &Progress::default()),
-        };
-        exported.map_err(|cause| {
+        export.write(options, out).map_err(|cause| {
             tracing::warn!(table = name, %cause, "a table export failed before it was complete");
             io::Error::other(cause.to_string())
         })
@@ -239,7 +226,7 @@ pub(crate) async fn import_table(
         );
         return fail(StatusCode::INSUFFICIENT_STORAGE, "OOM", message);
     }
-    match import_reporting(&table, TextFormat::Jsonl, &body[..]).await {
+    match import_reporting(shared.node.catalog(), &table, TextFormat::Jsonl, &body[..]).await {
         Ok(report) => {
             json(StatusCode::OK, &api::Imported { records: report.records, replaced: report.replaced })
         }
@@ -247,24 +234,20 @@ pub(crate) async fn import_table(
     }
 }
 
-/// The options of an export, and whether it is meant for a spreadsheet.
-fn options_of(query: &str) -> Result<(TextOptions, bool), BackupError> {
-    let (mut options, mut is_for_spreadsheet) = (TextOptions::default(), false);
+fn options_of(query: &str) -> Result<TextOptions, BackupError> {
+    let mut options = TextOptions::default();
     for word in query.split('&').filter(|word| !word.is_empty()) {
         match word.split_once('=') {
             Some(("format", format)) => options.format = format.parse()?,
-            None if word == "expiry" => options.expiry = true,
-            None if word == "spreadsheet" => is_for_spreadsheet = true,
+            None if word == "no_expiry" => options.omits_expiry = true,
+            None if word == "plain" => options.is_plain = true,
             _ => {
-                let cause = "unknown query parameter; an export accepts format=jsonl, format=csv, spreadsheet and expiry";
+                let cause = "unknown query parameter; an export accepts format=jsonl, format=csv, plain and no_expiry";
                 return Err(BackupError::Unsupported(cause.to_owned()));
             }
         }
     }
-    if is_for_spreadsheet {
-        options.format = TextFormat::Csv;
-    }
-    Ok((options, is_for_spreadsheet))
+    Ok(options)
 }
 
 pub(crate) async fn start(

@@ -8,24 +8,24 @@
 //! would have written JSON. `"Big Al"` keeps its quotes, because an export would have written the enclosed
 //! text verbatim.
 
+use mnemon_store::Expiry;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{RecordRef, Term, TermRef, json};
 
 use super::encoding::utf8;
 use super::number::{Number, NumberFormat};
-use super::{database, formula, lifetime};
+use super::{TextOptions, database, formula, lifetime};
 
 /// Appends a record as a line.
-///
-/// `expiry_column` is the expiry time, if the export has that column.
 pub(super) fn put_record(
     record: RecordRef<'_>,
     schema: &Schema,
     is_database: bool,
-    expiry_column: Option<Option<u64>>,
-    escapes_formulas: bool,
+    expiry: Option<Expiry>,
+    options: TextOptions,
     out: &mut Vec<u8>,
 ) {
+    let escapes_formulas = !options.is_plain;
     let field = |(term, attribute): (TermRef<'_>, &mnemon_table::schema::Attribute)| {
         let mut text = Vec::new();
         let takes = if is_database { database::FIELD } else { attribute.attribute_type() };
@@ -36,11 +36,7 @@ pub(super) fn put_record(
         text
     };
     let mut fields: Vec<Vec<u8>> = record.iter().zip(schema.attributes()).map(field).collect();
-    if let Some(expires_at) = expiry_column {
-        let mut text = Vec::new();
-        lifetime::put_field(expires_at, &mut text);
-        fields.push(text);
-    }
+    fields.extend((!options.omits_expiry).then(|| lifetime::field(expiry)));
     fields.extend(escapes_formulas.then(Vec::new));
     // Write a nil key as `null` if the line would otherwise be empty, because an import skips empty rows.
     if let (true, Some(key)) = (fields.iter().all(Vec::is_empty), fields.first_mut()) {
@@ -152,10 +148,17 @@ pub(super) fn take(field: &[u8], takes: AttributeType, numbers: NumberFormat) ->
     }
 }
 
-/// Whether a field is a string that begins with a quote, which [`take`] may read as a JSON string.
-pub(super) fn is_quoted_text(field: &[u8], takes: AttributeType) -> bool {
-    field.first() == Some(&b'"')
-        && matches!(takes, AttributeType::String | AttributeType::Binary | AttributeType::Any)
+/// Whether [`take`] reads a field as JSON, although another program may mean it as text: a string in quotes, or an
+/// object where bytes are expected, which is a hash in a database.
+pub(super) fn is_ambiguous(field: &[u8], takes: AttributeType) -> bool {
+    let Ok(text) = utf8(field) else { return false };
+    match takes {
+        AttributeType::Binary if text.starts_with('{') => {
+            !text.starts_with("{\"$") && json::parse(field).is_ok()
+        }
+        AttributeType::String | AttributeType::Binary | AttributeType::Any => quoted(text, takes).is_some(),
+        _ => false,
+    }
 }
 
 /// Decodes `field` as a JSON string, but only if an export would have JSON-encoded that string.

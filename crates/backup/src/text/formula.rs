@@ -3,7 +3,7 @@
 //! Such text gets a leading apostrophe, and so does text that already has one. The empty column [`ESCAPED`] marks
 //! the file, so an import removes these apostrophes and leaves those of all other files.
 
-/// The column that marks an export for spreadsheets. No attribute can have this name.
+/// The column that marks an export. No attribute can have this name.
 pub(super) const ESCAPED: &str = "$escaped";
 
 /// Some spreadsheets also accept the full-width forms.

@@ -4,19 +4,18 @@
 //! record gets the table's default TTL, and a value of `db0`…`db15` never expires.
 
 use mnemon_store::Expiry;
-use mnemon_term::{Record, Term, json};
-
-use super::whole_numbers::SourceValues;
+use mnemon_term::Term;
 
 /// The name of the JSON member or CSV column that holds a record's expiry time.
 pub const EXPIRES_AT: &str = "$expires_at";
 const NEVER: &str = "never";
 
-/// Appends the expiry as a CSV field, in which `never` is unquoted.
-pub(super) fn put_field(expires_at: Option<u64>, out: &mut Vec<u8>) {
-    match expires_at {
-        Some(at_ms) => out.extend_from_slice(at_ms.to_string().as_bytes()),
-        None => out.extend_from_slice(NEVER.as_bytes()),
+/// The expiry as a CSV field, in which `never` is unquoted.
+pub(super) fn field(expiry: Option<Expiry>) -> Vec<u8> {
+    match expiry {
+        Some(Expiry::At(at_ms)) => at_ms.to_string().into_bytes(),
+        Some(Expiry::Never) => NEVER.into(),
+        Some(Expiry::Keep) | None => Vec::new(),
     }
 }
 
@@ -46,7 +45,7 @@ pub(super) fn parse_field(field: &[u8]) -> Result<Option<Expiry>, String> {
     }
 }
 
-fn parse_term(term: &Term) -> Result<Option<Expiry>, String> {
+pub(super) fn parse_term(term: &Term) -> Result<Option<Expiry>, String> {
     match term {
         term if *term == Term::nil() => Ok(None),
         Term::Int(at_ms) => match u64::try_from(*at_ms) {
@@ -62,26 +61,4 @@ fn refusal(found: &str) -> String {
     format!(
         "{EXPIRES_AT} has the invalid value {found}; use milliseconds since the epoch or \"never\", or omit it"
     )
-}
-
-/// Parses a JSON line into a record and its expiry, if present.
-///
-/// # Errors
-/// A message that describes the problem.
-pub(super) fn parse_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<Expiry>), String> {
-    let to_message = |cause: mnemon_term::Error| cause.to_string();
-    let is_object = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
-    let mentions = text.windows(EXPIRES_AT.len()).any(|part| part == EXPIRES_AT.as_bytes());
-    if !is_object || !mentions {
-        return Ok((json::record_from_json(text, names).map_err(to_message)?, None));
-    }
-    let all: Vec<&str> = names.iter().copied().chain([EXPIRES_AT]).collect();
-    let whole = json::record_from_json(text, &all).map_err(to_message)?;
-    let mut terms = whole.as_ref().to_terms().map_err(to_message)?;
-    let expiry = match terms.pop() {
-        float @ Some(Term::Float(_)) => SourceValues::new(text).integer(names.len(), EXPIRES_AT).or(float),
-        other => other,
-    };
-    let expiry = expiry.map_or(Ok(None), |term| parse_term(&term))?;
-    Ok((Record::new(&terms).map_err(to_message)?, expiry))
 }

@@ -204,7 +204,7 @@ fn strip_trailing_number(text: &[u8]) -> &[u8] {
 /// Whether an object is the tagged form of a term that JSON cannot express.
 fn is_tagged(object: &[u8]) -> bool {
     let inner = object.strip_prefix(b"{").unwrap_or(object).trim_ascii_start();
-    inner.starts_with(b"\"$") && !inner.starts_with(b"\"$expires_at")
+    inner.starts_with(b"\"$") && !inner.starts_with(b"\"$expires_at") && !inner.starts_with(b"\"$keep\"")
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::io::BufRead;
 
 use mnemon_store::Expiry;
-use mnemon_table::schema::Schema;
-use mnemon_term::{Record, Term};
+use mnemon_table::schema::{Kind, Schema};
+use mnemon_term::{Record, Term, json};
 
 use super::encoding::{Decoded, decode, utf8};
 use super::heading::{self, Column};
@@ -12,8 +12,15 @@ use super::number::NumberFormat;
 use super::objects::Objects;
 use super::rows::Rows;
 use super::warnings::ColumnFindings;
-use super::{DecimalMark, ImportOptions, TextFormat, database, field, formula, lifetime, whole_numbers};
+use super::whole_numbers::{self, SourceValues};
+use super::{
+    DecimalMark, EXPIRES_AT, ImportOptions, Quotes, TextFormat, database, field, formula, lifetime, put_json,
+    quotes,
+};
 use crate::error::BackupError;
+
+/// The JSON member that lists the attributes which keep their stored values. No attribute can have this name.
+const KEEP: &str = "$keep";
 
 /// A parsed record.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,6 +31,27 @@ pub struct TextRecord {
     pub record: Record,
     /// The expiry, or `None` if the text does not specify one.
     pub expiry: Option<Expiry>,
+    /// The positions of the attributes that keep their stored values. They are nil in `record`.
+    pub kept: Vec<usize>,
+}
+
+impl TextRecord {
+    /// Appends the record as a JSON line that an import reads back.
+    ///
+    /// # Errors
+    /// `Table` if `names` does not match the record.
+    pub fn put_json(&self, names: &[&str], line: &mut Vec<u8>) -> Result<(), BackupError> {
+        put_json(self.record.as_ref(), names, self.expiry, line)?;
+        if !self.kept.is_empty() {
+            let kept =
+                Term::list(self.kept.iter().filter_map(|place| names.get(*place).copied()).map(Term::from));
+            line.truncate(line.len() - "}\n".len());
+            line.extend_from_slice(format!(",\"{KEEP}\":").as_bytes());
+            json::write(kept.view(), line);
+            line.extend_from_slice(b"}\n");
+        }
+        Ok(())
+    }
 }
 
 /// An iterator over the records of a text. It ends after the first error.
@@ -44,7 +72,9 @@ struct Table<R> {
     rows: Rows<Decoded<R>>,
     columns: Vec<Column>,
     numbers: NumberFormat,
-    keeps_quotes: bool,
+    /// The positions of the attributes that have no column.
+    missing: Vec<usize>,
+    quotes: Option<Quotes>,
     is_escaped: bool,
     /// One entry per attribute.
     findings: Vec<ColumnFindings>,
@@ -75,12 +105,15 @@ pub fn records<R: BufRead>(
                 b',' => Some(DecimalMark::Point),
                 _ => None,
             };
+            let is_escaped = columns.contains(&Column::Escaped);
+            let missing = (0..schema.arity()).filter(|place| !columns.contains(&Column::Attribute(*place)));
             Form::Csv(Box::new(Table {
                 rows,
-                is_escaped: columns.contains(&Column::Escaped),
+                is_escaped,
+                missing: missing.collect(),
                 columns,
                 numbers: NumberFormat { mark: options.decimal, default_mark },
-                keeps_quotes: options.keeps_quotes,
+                quotes: options.quotes.or(is_escaped.then_some(Quotes::Json)),
                 findings: vec![ColumnFindings::default(); schema.arity()],
             }))
         }
@@ -89,16 +122,6 @@ pub fn records<R: BufRead>(
 }
 
 impl<R> Lines<'_, R> {
-    /// The attributes for which a CSV file has no column. A record that it replaces loses their values.
-    #[must_use]
-    pub fn missing_attributes(&self) -> Vec<&str> {
-        let Form::Csv(table) = &self.form else { return Vec::new() };
-        let is_missing =
-            |place| !table.columns.is_empty() && !table.columns.contains(&Column::Attribute(place));
-        let attributes = self.schema.attributes().iter().enumerate();
-        attributes.filter(|(place, _)| is_missing(*place)).map(|(_, attribute)| attribute.name()).collect()
-    }
-
     /// Warnings about the CSV rows read so far, such as an untyped column that mixes numbers and text.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
@@ -132,13 +155,53 @@ fn next_object<R: BufRead>(schema: &Schema, objects: &mut Objects<R>) -> Next {
         return Ok(None);
     }
     let (line, text) = (objects.begins_at, &objects.text);
-    let (record, expiry) = lifetime::parse_line(text, &schema.attribute_names())
+    let mut found = parse_object(line, text, schema)
         .map_err(|cause| objects.refused(utf8(text).err().unwrap_or(cause)))?;
-    let record =
-        whole_numbers::convert(record, schema, text).map_err(|cause| BackupError::Line { line, cause })?;
-    let record =
-        schema.admit(record).map_err(|cause| BackupError::Line { line, cause: cause.to_string() })?;
-    Ok(Some(TextRecord { line, record, expiry }))
+    let converted = whole_numbers::convert(found.record, schema, text);
+    found.record = converted
+        .and_then(|record| admit(schema, record, &found.kept))
+        .map_err(|cause| BackupError::Line { line, cause })?;
+    Ok(Some(found))
+}
+
+/// Parses a record with the optional members [`EXPIRES_AT`] and [`KEEP`].
+fn parse_object(line: u64, text: &[u8], schema: &Schema) -> Result<TextRecord, String> {
+    let to_message = |cause: mnemon_term::Error| cause.to_string();
+    let mut names = schema.attribute_names();
+    let is_object = text.trim_ascii_start().starts_with(b"{");
+    let mentions = |name: &&str| memchr::memmem::find(text, name.as_bytes()).is_some();
+    if !is_object || ![EXPIRES_AT, KEEP].iter().any(mentions) {
+        let record = json::record_from_json(text, &names).map_err(to_message)?;
+        return Ok(TextRecord { line, record, expiry: None, kept: Vec::new() });
+    }
+    names.extend([EXPIRES_AT, KEEP]);
+    let whole = json::record_from_json(text, &names).map_err(to_message)?;
+    let mut terms = whole.as_ref().to_terms().map_err(to_message)?;
+    let kept = terms.pop().map_or(Ok(Vec::new()), |term| parse_kept(&term, schema))?;
+    let expiry = match terms.pop() {
+        float @ Some(Term::Float(_)) => SourceValues::new(text).integer(schema.arity(), EXPIRES_AT).or(float),
+        other => other,
+    };
+    let expiry = expiry.map_or(Ok(None), |term| lifetime::parse_term(&term))?;
+    Ok(TextRecord { line, record: Record::new(&terms).map_err(to_message)?, expiry, kept })
+}
+
+fn parse_kept(term: &Term, schema: &Schema) -> Result<Vec<usize>, String> {
+    let place = |name: &Term| schema.place_of(name.as_str()?).map(usize::from).filter(|place| *place > 0);
+    let places = match term {
+        Term::List(names) => names.iter().map(place).collect(),
+        other => (*other == Term::nil()).then(Vec::new),
+    };
+    places.ok_or_else(|| format!("{KEEP} must be an array of the names of attributes other than the key"))
+}
+
+/// Validates a record. One that keeps attributes need not fit the table's Rust type until it has their values.
+fn admit(schema: &Schema, record: Record, kept: &[usize]) -> Result<Record, String> {
+    let admitted = match kept.is_empty() || schema.kind() == Kind::Bag {
+        true => schema.admit(record),
+        false => schema.check(record.as_ref()).map(|()| record),
+    };
+    admitted.map_err(|cause| cause.to_string())
 }
 
 impl<R: BufRead> Table<R> {
@@ -152,7 +215,7 @@ impl<R: BufRead> Table<R> {
                 if !is_database {
                     self.observe(schema, &record);
                 }
-                return Ok(Some(TextRecord { line, record, expiry }));
+                return Ok(Some(TextRecord { line, record, expiry, kept: self.missing.clone() }));
             }
         }
         Ok(None)
@@ -194,10 +257,10 @@ impl<R: BufRead> Table<R> {
                     let Some(attribute) = schema.attributes().get(*place) else { continue };
                     let takes = if is_database { database::FIELD } else { attribute.attribute_type() };
                     let text = if self.is_escaped { formula::unescape(text) } else { text };
-                    let term = if self.keeps_quotes && field::is_quoted_text(text, takes) {
-                        utf8(text).map(Term::from)
-                    } else {
-                        field::take(text, takes, self.numbers)
+                    let term = match self.quotes {
+                        None if field::is_ambiguous(text, takes) => Err(quotes::refusal(text)),
+                        Some(Quotes::Keep) if field::is_ambiguous(text, takes) => utf8(text).map(Term::from),
+                        _ => field::take(text, takes, self.numbers),
                     };
                     let term = term.map_err(|cause| format!("{}: {cause}", attribute.name()))?;
                     if let Some(slot) = terms.get_mut(*place) {
@@ -218,11 +281,13 @@ impl<R: BufRead> Table<R> {
                 }
             }
         }
-        // A spreadsheet may omit the empty marker at the end of a row.
-        if self.columns.iter().skip(count).any(|column| *column != Column::Escaped) {
+        // A spreadsheet may omit the empty fields of an export's own columns at the end of a row.
+        let is_optional =
+            |column: &Column| self.is_escaped && matches!(column, Column::Escaped | Column::ExpiresAt);
+        if !self.columns.iter().skip(count).all(is_optional) {
             return Err(format!("the row has {count} fields, but the header has {}", self.columns.len()));
         }
         let record = Record::new(&terms).map_err(|cause| cause.to_string())?;
-        Ok((schema.admit(record).map_err(|cause| cause.to_string())?, expiry))
+        Ok((admit(schema, record, &self.missing)?, expiry))
     }
 }

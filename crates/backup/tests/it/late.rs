@@ -60,8 +60,8 @@ async fn records_of_a_text_that_were_read_for_the_old_shape_are_refused() {
         (TextFormat::Csv, &b"id,from,to\n2,1,2\n"[..]),
     ] {
         let (catalog, table) = payments().await;
-        let text = BufReader::new(Slow { text, catalog: Some(catalog) });
-        let refused = import(&table, format, text).await;
+        let text = BufReader::new(Slow { text, catalog: Some(catalog.clone()) });
+        let refused = import(&catalog, &table, format, text).await;
         let is_transforming = matches!(refused, Err(BackupError::Table(TableError::Transforming(_))));
         assert!(is_transforming, "{format}: {refused:?}");
         assert_eq!(table.local().unwrap().size(), 1, "{format}");

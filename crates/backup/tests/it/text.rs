@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use mnemon_backup::text::{TextFormat, TextOptions, export, import};
-use mnemon_backup::{BackupError, Progress};
-use mnemon_store::collection::{Hash, Stream, StreamId};
+use mnemon_backup::BackupError;
+use mnemon_backup::text::{Export, TextFormat, TextOptions, import};
+use mnemon_store::collection::{Group, Hash, Pending, Stream, StreamId};
 use mnemon_store::{Collection, Expiry, Op, Value, When};
 use mnemon_table::schema::{AttributeType, Kind, Schema};
 use mnemon_table::{Catalog, State, Table};
@@ -84,14 +84,14 @@ fn term_of(takes: AttributeType) -> BoxedStrategy<Term> {
     prop_oneof![8 => own.prop_filter("of the type", fits), 1 => Just(Term::nil())].boxed()
 }
 
-async fn exported(catalog: &Catalog, name: &str, format: impl Into<TextOptions>) -> Vec<u8> {
-    let moment = catalog.admin().moment(60_000).await;
-    let table_snapshot =
-        moment.tables().iter().find(|table_snapshot| table_snapshot.schema.name() == name).unwrap();
+pub(crate) async fn exported(catalog: &Catalog, name: &str, options: impl Into<TextOptions>) -> Vec<u8> {
     let mut out = Vec::new();
-    export(&moment, table_snapshot, format, &mut out, &Progress::default()).unwrap();
+    Export::open(catalog, name).await.unwrap().write(options, &mut out).unwrap();
     out
 }
+
+/// CSV with only the attributes.
+const BARE: TextOptions = TextOptions { format: TextFormat::Csv, omits_expiry: true, is_plain: true };
 
 async fn round_trip(kind: Kind, records: &[(Term, Vec<Term>)]) {
     let catalog = catalog();
@@ -111,7 +111,7 @@ async fn round_trip(kind: Kind, records: &[(Term, Vec<Term>)]) {
     for format in [TextFormat::Jsonl, TextFormat::Csv] {
         let text = exported(&catalog, "t", format).await;
         table.clear().await.unwrap();
-        let brought = import(&table, format, &text[..]).await;
+        let brought = import(&catalog, &table, format, &text[..]).await;
         assert!(
             matches!(brought, Ok(found) if found == count),
             "{brought:?} of {count}: {}",
@@ -142,7 +142,7 @@ async fn people_table() -> (Arc<Catalog>, Arc<Table>) {
 
 #[tokio::test]
 async fn an_error_names_its_line_and_earlier_lines_are_imported() {
-    let (_catalog, table) = people_table().await;
+    let (catalog, table) = people_table().await;
     let many: String = (0..600).map(|id| format!("{{\"id\":{id}}}\n")).collect();
     let cases = [
         (TextFormat::Jsonl, format!("{many}\n{{\"id\":"), 602, 600),
@@ -157,7 +157,7 @@ async fn an_error_names_its_line_and_earlier_lines_are_imported() {
     ];
     for (format, text, line, there) in cases {
         table.clear().await.unwrap();
-        let refused = import(&table, format, text.as_bytes()).await;
+        let refused = import(&catalog, &table, format, text.as_bytes()).await;
         let found = match &refused {
             Err(BackupError::Line { line, .. }) => *line,
             other => panic!("{text:?}: {other:?}"),
@@ -170,18 +170,15 @@ async fn an_error_names_its_line_and_earlier_lines_are_imported() {
 async fn columns_may_come_in_any_order_and_missing_ones_are_nil() {
     let (catalog, table) = people_table().await;
     let text = "\u{feff}name,id\r\nAda,1\r\n\"\",2\r\n";
-    assert_eq!(import(&table, TextFormat::Csv, text.as_bytes()).await.unwrap(), 2);
-    assert_eq!(import(&table, TextFormat::Csv, &b"id\n3\n"[..]).await.unwrap(), 1);
-    assert_eq!(import(&table, TextFormat::Csv, &b""[..]).await.unwrap(), 0);
-    let out = String::from_utf8(exported(&catalog, "people", TextFormat::Csv).await).unwrap();
+    assert_eq!(import(&catalog, &table, TextFormat::Csv, text.as_bytes()).await.unwrap(), 2);
+    assert_eq!(import(&catalog, &table, TextFormat::Csv, &b"id\n3\n"[..]).await.unwrap(), 1);
+    assert_eq!(import(&catalog, &table, TextFormat::Csv, &b""[..]).await.unwrap(), 0);
+    let out = String::from_utf8(exported(&catalog, "people", BARE).await).unwrap();
     let mut lines: Vec<&str> = out.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["1,Ada", "2,", "3,", "id,name"]);
     write(&table, &[Term::from(4), Term::from("")]).await;
-    assert!(
-        String::from_utf8_lossy(&exported(&catalog, "people", TextFormat::Csv).await)
-            .contains("4,\"\"\"\"\"\"\n")
-    );
+    assert!(String::from_utf8_lossy(&exported(&catalog, "people", BARE).await).contains("4,\"\"\"\"\"\"\n"));
 }
 
 /// A truncated file can end inside quotes. The partial record must not be imported.
@@ -193,16 +190,20 @@ async fn an_unclosed_quote_is_rejected_and_earlier_lines_are_imported() {
         ("id,name\n1,\"a, b\"\n2,\"c, \"\"d", "line 3", 1),
         ("id,name\n1,\"abc\n2,x\n3,y\n", "line 2", 0),
     ] {
-        let (_, table) = people_table().await;
-        let message = import(&table, TextFormat::Csv, text.as_bytes()).await.unwrap_err().to_string();
+        let (catalog, table) = people_table().await;
+        let message =
+            import(&catalog, &table, TextFormat::Csv, text.as_bytes()).await.unwrap_err().to_string();
         assert!(message.contains(line) && message.contains("quote"), "{message}");
         assert_eq!(table.local().unwrap().size(), there, "{text:?}");
     }
-    let (_, table) = people_table().await;
-    assert_eq!(import(&table, TextFormat::Csv, whole.as_bytes()).await.unwrap(), 2);
+    let (catalog, table) = people_table().await;
+    assert_eq!(import(&catalog, &table, TextFormat::Csv, whole.as_bytes()).await.unwrap(), 2);
     // Many quotes, spanning more than one read buffer.
     let many: String = (10..4_000).map(|id| format!("{id},\"a \"\"{id}\"\"\"\n")).collect();
-    assert_eq!(import(&table, TextFormat::Csv, format!("id,name\n{many}").as_bytes()).await.unwrap(), 3_990);
+    assert_eq!(
+        import(&catalog, &table, TextFormat::Csv, format!("id,name\n{many}").as_bytes()).await.unwrap(),
+        3_990
+    );
 }
 
 /// Arbitrary bytes, mostly text.
@@ -287,6 +288,15 @@ async fn database_round_trip(entries: &[(Vec<u8>, Stored, Option<u64>)]) {
                 for (ms, value) in entries {
                     stream.push(StreamId { ms: (*ms).into(), sequence: 7 }, &[b"f", value]);
                 }
+                let (last, mut group) = (stream.facts().last, Group::default());
+                if entries.len() % 2 == 1 {
+                    let consumer = group.touch_consumer(b"w\xFF", 5);
+                    group.pending.insert(last, Pending { consumer, given_ms: 4, count: 2 });
+                    stream.put_group(b"workers", Group { last, ..group });
+                }
+                if entries.len() % 3 == 1 {
+                    stream.remove(last);
+                }
                 Op::PutCollection { key, collection: Arc::new(Collection::Stream(stream)), expiry }
             }
             Stored::Set(members) => {
@@ -309,9 +319,9 @@ async fn database_round_trip(entries: &[(Vec<u8>, Stored, Option<u64>)]) {
     }
     let before = values(&table);
     for format in [TextFormat::Jsonl, TextFormat::Csv] {
-        let text = exported(&catalog, "db3", TextOptions { format, expiry: true }).await;
+        let text = exported(&catalog, "db3", format).await;
         table.submit_all(vec![Op::Clear]).await.unwrap();
-        let brought = import(&table, format, &text[..]).await;
+        let brought = import(&catalog, &table, format, &text[..]).await;
         assert_eq!(brought.unwrap(), before.len() as u64, "{}", String::from_utf8_lossy(&text));
         assert_eq!(values(&table), before, "{}", String::from_utf8_lossy(&text));
     }
@@ -350,22 +360,23 @@ async fn exported_expiry_times_are_imported() {
             table.write_each(&each).await.unwrap();
             let before = times(&table);
             assert_eq!(before, [None, Some(now_ms + 77), Some(now_ms + 5_000)]);
-            let text = exported(&catalog, "people", TextOptions { format, expiry: true }).await;
-            let silent = exported(&catalog, "people", format).await;
+            let text = exported(&catalog, "people", format).await;
+            let silent =
+                exported(&catalog, "people", TextOptions { omits_expiry: true, ..format.into() }).await;
             table.clear().await.unwrap();
-            import(&table, format, &text[..]).await.unwrap();
+            import(&catalog, &table, format, &text[..]).await.unwrap();
             assert_eq!(times(&table), before, "{}", String::from_utf8_lossy(&text));
             // Without an expiry in the text, the table's default TTL applies.
             table.clear().await.unwrap();
-            import(&table, format, &silent[..]).await.unwrap();
+            import(&catalog, &table, format, &silent[..]).await.unwrap();
             assert_eq!(times(&table), [Some(now_ms + 5_000); 3], "{}", String::from_utf8_lossy(&silent));
         }
         let past = format!("{{\"id\":9,\"$expires_at\":{}}}\n", now_ms - 1);
-        import(&table, TextFormat::Jsonl, past.as_bytes()).await.unwrap();
+        import(&catalog, &table, TextFormat::Jsonl, past.as_bytes()).await.unwrap();
         assert!(table.read(&Term::from(9)).await.unwrap().is_none(), "its time has passed");
         for bad in ["\"soon\"", "-1", "1.5", "[]"] {
             let text = format!("{{\"id\":9,\"$expires_at\":{bad}}}\n");
-            let refused = import(&table, TextFormat::Jsonl, text.as_bytes()).await;
+            let refused = import(&catalog, &table, TextFormat::Jsonl, text.as_bytes()).await;
             assert!(matches!(refused, Err(BackupError::Line { line: 1, .. })), "{bad}: {refused:?}");
         }
     }
@@ -377,10 +388,10 @@ async fn an_invalid_database_value_reports_its_line() {
     let table = catalog.database(1);
     let good = "{\"key\":\"a\",\"value\":5}\n";
     for bad in ["{\"key\":\"b\"}", "{\"key\":\"b\",\"value\":[[1]]}", "{\"key\":\"b\",\"value\":{}}"] {
-        let refused = import(table, TextFormat::Jsonl, format!("{good}{bad}\n").as_bytes()).await;
+        let refused = import(&catalog, table, TextFormat::Jsonl, format!("{good}{bad}\n").as_bytes()).await;
         assert!(matches!(refused, Err(BackupError::Line { line: 2, .. })), "{bad}: {refused:?}");
         assert_eq!(values(table).len(), 1, "what stands before is there");
     }
-    let text = exported(&catalog, "db1", TextFormat::Csv).await;
+    let text = exported(&catalog, "db1", BARE).await;
     assert_eq!(String::from_utf8_lossy(&text), "key,value\na,5\n");
 }

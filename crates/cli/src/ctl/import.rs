@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use mnemon_backup::BackupError;
 use mnemon_backup::text::{
-    DecimalMark, ImportOptions, TextEncoding, TextFormat, database_schema, put_json, records,
+    DecimalMark, ImportOptions, Quotes, TextEncoding, TextFormat, database_schema, records,
 };
 use mnemon_http::api::{BODY_BYTES_MAX, Imported, Table};
 use mnemon_table::database_number;
@@ -57,9 +57,6 @@ pub(super) struct Import {
     /// jsonl or csv [default: detected from the file extension, or else from the content].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
-    /// Accepted for symmetry with export. `$expires_at` is always honoured.
-    #[arg(long, hide = true)]
-    expiry: bool,
     /// CSV: the field delimiter, a character or tab [default: comma, semicolon or tab, detected from the header].
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
@@ -72,10 +69,10 @@ pub(super) struct Import {
     /// CSV: comma-separated names of columns to ignore.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
-    /// CSV: keeps the quotes in values such as "" and "7", for files from other programs [default: they are
-    /// read as the empty string and the string 7, as in exports].
-    #[arg(long)]
-    keep_quotes: bool,
+    /// CSV: the meaning of values such as "" and "7": keep, for text with its quotes, or json, as in exports [default:
+    /// json if the file has the column `$escaped`, and otherwise they are refused].
+    #[arg(long, value_name = "MEANING", value_parser = parsed::<Quotes>)]
+    quotes: Option<Quotes>,
     #[command(flatten)]
     target: Target,
 }
@@ -87,7 +84,7 @@ impl Import {
             .or_else(|| format_from_extension(file))
             .unwrap_or_else(|| format_from_content(beginning));
         let mut options = ImportOptions::from(format);
-        options.keeps_quotes = self.keep_quotes;
+        options.quotes = self.quotes;
         options.delimiter = self.delimiter;
         options.decimal = self.decimal;
         options.encoding = self.encoding;
@@ -136,16 +133,6 @@ pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
     }
 }
 
-fn warn_of_cleared_values(target: &Target, table: &str, missing: &[&str]) {
-    let read = || target.read::<Table>(&format!("/api/v1/tables/{}", percent_encode(table)));
-    if !missing.is_empty() && !read().is_ok_and(|found| found.summary.rows == 0) {
-        let names = missing.join(", ");
-        note(&format!(
-            "warning: the file has no column for {names}; existing records with the same keys will lose these values"
-        ));
-    }
-}
-
 fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError> {
     let refused = |cause: BackupError| CliError::Refused(cause.to_string());
     let target = &wanted.target;
@@ -162,9 +149,6 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
     let input = BufReader::with_capacity(256 << 10, beginning.as_slice().chain(input));
     let mut lines =
         records(wanted.options(file, &beginning), &schema, is_database, input).map_err(refused)?;
-    if !is_database {
-        warn_of_cleared_values(target, table, &lines.missing_attributes());
-    }
     let path = format!("/api/v1/tables/{}/import", percent_encode(table));
     let (mut batch, mut count, mut done) = (Vec::new(), 0, Imported::default());
     let mut record = Vec::new();
@@ -172,7 +156,7 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
         record.clear();
         let next = lines.next().map(|next| {
             let found = next?;
-            put_json(found.record.as_ref(), &names, found.expiry, &mut record)?;
+            found.put_json(&names, &mut record)?;
             check_length(found.line, record.len())
         });
         let ends = !matches!(next, Some(Ok(())));

@@ -30,14 +30,15 @@ pub(super) struct ExportArgs {
     /// jsonl or csv [default: detected from the file extension, or else jsonl].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
-    /// Includes the expiry time of each record, as `$expires_at`.
+    /// Omits the expiry times, which are otherwise written as `$expires_at`.
     #[arg(long)]
-    expiry: bool,
-    /// Writes CSV that is safe to open in a spreadsheet: text such as =SUM(1,2) gets a leading apostrophe.
+    no_expiry: bool,
+    /// CSV for other programs: omits the apostrophe before text such as =SUM(1,2), the column `$escaped` and the byte
+    /// order mark. A spreadsheet evaluates the formulas in such a file.
     #[arg(long)]
-    spreadsheet: bool,
+    plain: bool,
     /// Writes db0 to db15 to this RDB file, which Redis 7.0 or later and Valkey can load.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["table", "file", "format", "expiry", "spreadsheet"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["table", "file", "format", "no_expiry", "plain"])]
     rdb: Option<PathBuf>,
     /// With --rdb, writes for redis (7.4 or later) or valkey (9 or later) only. Required if hash fields have TTLs.
     #[arg(long = "for", value_name = "SERVER", value_parser = parse_dialect, requires = "rdb", conflicts_with = "table")]
@@ -65,10 +66,10 @@ impl ExportArgs {
 
     /// The URL path of the export.
     fn path(&self) -> String {
-        let expiry = if self.expiry { "&expiry" } else { "" };
-        let spreadsheet = if self.spreadsheet { "&spreadsheet" } else { "" };
+        let expiry = if self.no_expiry { "&no_expiry" } else { "" };
+        let plain = if self.plain { "&plain" } else { "" };
         format!(
-            "/api/v1/tables/{}/export?format={}{expiry}{spreadsheet}",
+            "/api/v1/tables/{}/export?format={}{expiry}{plain}",
             percent_encode(self.table()),
             self.format()
         )
@@ -77,7 +78,7 @@ impl ExportArgs {
     fn format(&self) -> TextFormat {
         self.format
             .or_else(|| format_from_extension(self.file()))
-            .or(self.spreadsheet.then_some(TextFormat::Csv))
+            .or(self.plain.then_some(TextFormat::Csv))
             .unwrap_or_default()
     }
 
@@ -117,17 +118,15 @@ pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
         let dialect = wanted.dialect.unwrap_or(Dialect::Common);
         return redis::export_file(&wanted.target, file, dialect, scope, wanted.key_file.as_deref());
     }
-    if wanted.spreadsheet && wanted.format() != TextFormat::Csv {
-        return Err(CliError::Refused(
-            "--spreadsheet writes CSV; use a .csv file or --format csv".to_owned(),
-        ));
+    if wanted.plain && wanted.format() != TextFormat::Csv {
+        return Err(CliError::Refused("--plain writes CSV; use a .csv file or --format csv".to_owned()));
     }
     if wanted.file().as_os_str() == "-" {
         return wanted.download(io::stdout().lock()).map(drop);
     }
     let (table, file) = (wanted.table(), wanted.file().display());
     if wanted.format.or_else(|| format_from_extension(wanted.file())).is_none() {
-        let written = if wanted.spreadsheet { "CSV" } else { "JSON lines" };
+        let written = if wanted.plain { "CSV" } else { "JSON lines" };
         note(&format!("{file} does not end in .csv, .json or .jsonl; writing {written} (see --format)"));
     }
     let bytes = write_file(wanted.file(), |out| wanted.download(out))?;

@@ -150,7 +150,7 @@ fn a_table_survives_export_and_import() {
     }
     for (name, words, first) in [
         ("users.text", &[][..], "{"),
-        ("users.text", &["--format", "csv"], "id,name,tags"),
+        ("users.text", &["--format", "csv"], "\u{feff}id,name,tags"),
         ("users.csv", &["--format", "jsonl"], "{"),
     ] {
         let file = data.join(name);
@@ -181,7 +181,7 @@ fn a_table_survives_export_and_import() {
     for format in ["jsonl", "csv"] {
         let file = data.with_extension(format);
         let file = file.to_str().expect("UTF-8");
-        done(&node, &["ctl", "export", "db0", file, "--format", format, "--expiry"]);
+        done(&node, &["ctl", "export", "db0", file, "--format", format]);
         client.ask("FLUSHDB", "+OK\r\n");
         assert!(done(&node, &["ctl", "import", "db0", file, "--format", format]).contains("2 records"));
         client.ask("GET k", "$1\r\n{\r\n");

@@ -71,7 +71,7 @@ fn create(client: &mut Connection, table: &str, layout: &str) {
 fn rows(node: &Running, table: &str) -> BTreeSet<String> {
     let mut rows = BTreeSet::new();
     wait_until(|| {
-        let text = done(node, &["ctl", "export", table, "-", "--expiry"]);
+        let text = done(node, &["ctl", "export", table, "-"]);
         rows = text.lines().filter(|row| !row.contains("round")).map(str::to_owned).collect();
         rows.len() >= ROWS
     });
@@ -242,7 +242,7 @@ fn a_database_is_exported_backed_up_and_restored_through_a_node_without_a_replic
     create(&mut client, "db1", "COPIES 1");
     let (expected, file) =
         (rows(cluster.node(0), "db1"), cluster.data(1).join("db1.csv").display().to_string());
-    done(remote, &["ctl", "export", "db1", &file, "--expiry", "--spreadsheet"]);
+    done(remote, &["ctl", "export", "db1", &file]);
     done(remote, &["ctl", "backup", "create", "remote"]);
     for command in [&["ctl", "restore", "remote"][..], &["ctl", "import", "db1", &file]] {
         run::<()>(&mut client, "FLUSHDB");

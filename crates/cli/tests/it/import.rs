@@ -174,6 +174,12 @@ fn an_import_says_what_it_replaced_and_reads_standard_input() {
     };
     assert_eq!(piped("t", "id,name\n1,a\n1,b\n"), "t: 2 records read, 1 replaced\n");
     assert_eq!(piped("t", "id,name\n1,c\n2,b\n"), "t: 2 records read, 1 replaced\n");
+    // The attributes without a column are kept.
+    assert_eq!(piped("t", "id\n1\n3\n"), "t: 2 records read, 1 replaced\n");
+    assert_eq!(
+        records(&node, "t"),
+        [r#"{"id":1,"name":"c"}"#, r#"{"id":2,"name":"b"}"#, r#"{"id":3,"name":null}"#]
+    );
     // An import also works for a numbered database that was never used.
     assert_eq!(piped("db7", "key,value\na,1\nb,2\n"), "db7: 2 records read, 0 replaced\n");
     assert_eq!(records(&node, "db7"), [r#"{"key":"a","value":"1"}"#, r#"{"key":"b","value":"2"}"#]);
@@ -214,13 +220,16 @@ fn a_stray_quote_swallows_neither_rows_nor_fields() {
 }
 
 #[test]
-fn values_that_look_like_those_of_an_export_keep_their_quotes_on_request() {
+fn ambiguous_quotes_are_refused_until_an_option_or_the_marker_decides() {
     for (field, of_export, kept) in
         [(r#""""""""#, r#""""#, r#""\"\"""#), (r#""""7""""#, r#""7""#, r#""\"7\"""#)]
     {
         let text = format!("id,name\n1,{field}\n");
-        assert_eq!(imported("any", &text, &["--format", "csv"]), Ok(named(of_export)));
-        assert_eq!(imported("any", &text, &["--keep-quotes"]), Ok(named(kept)));
+        let said = imported("any", &text, &[]).expect_err(field);
+        assert!(said.contains("line 2") && said.contains("--quotes"), "{said}");
+        assert_eq!(imported("any", &text, &["--quotes", "json"]), Ok(named(of_export)));
+        assert_eq!(imported("any", &text, &["--quotes", "keep"]), Ok(named(kept)));
+        assert_eq!(imported("any", &format!("id,name,$escaped\n1,{field},\n"), &[]), Ok(named(of_export)));
     }
 }
 
@@ -292,7 +301,7 @@ fn an_export_names_the_records_that_an_import_would_refuse() {
 fn whole_json_numbers_are_converted_if_no_digit_is_lost() {
     for (name_type, text, stored) in [
         ("float", r#"{"id":1.0,"name":20}"#, "20.0"),
-        ("int", r#"{"id":1,"name":3.0,"$expires_at":9000000000000.0}"#, "3"),
+        ("int", r#"{"id":1,"name":3.0,"$expires_at":9000000000000.0}"#, r#"3,"$expires_at":9000000000000"#),
         ("int", "[1,-1.5E7]\n", "-15000000"),
         ("int", "[1,9007199254740993.0]\n", "9007199254740993"),
         ("number", "[1,3.0]\n", "3.0"),

@@ -53,7 +53,7 @@ async function* pieces(file) {
  */
 export function tableFiles(table, isWritable, refresh) {
   const path = `tables/${encodeURIComponent(table)}`;
-  const formats = [["JSON Lines", "jsonl", "&expiry"], ["CSV for a spreadsheet", "csv", "&spreadsheet"]];
+  const formats = [["JSON Lines", "jsonl"], ["CSV", "csv"]];
   const importing = fileButton("Import JSON Lines", async (file, report) => {
     if (!await confirmed(`Import ${file.name} into ${table}? Records with the same keys are overwritten. After an error, the earlier records remain.`, "Import")) return;
     let count = 0;
@@ -65,7 +65,7 @@ export function tableFiles(table, isWritable, refresh) {
     await refresh();
   });
   return el("div", { class: "row" }, "Export as",
-    formats.map(([title, format, option]) => el("a", { href: `/api/v1/${path}/export?format=${format}${option}`, download: `${table}.${format}` }, title)),
+    formats.map(([title, format]) => el("a", { href: `/api/v1/${path}/export?format=${format}`, download: `${table}.${format}` }, title)),
     isWritable && importing);
 }
 

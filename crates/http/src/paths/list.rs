@@ -141,8 +141,8 @@ fn table_routes() -> Vec<Entry> {
             .with_summary("The records of a table.")
             .query(&[
                 ("format", "`jsonl` or `csv`."),
-                ("spreadsheet", "Writes CSV in which no text is read as a formula."),
-                ("expiry", "Includes the records' expiry times."),
+                ("plain", "Writes CSV without escaped formulas, their marker and a byte order mark."),
+                ("no_expiry", "Omits the records' expiry times."),
             ])
             .answers_text("*/*"),
         act("/api/v1/tables/{name}/import", Admin, "import into", backups::import_table)

@@ -4,8 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_backup::Progress;
-use mnemon_backup::text::{TextFormat, TextOptions, export, import};
+use mnemon_backup::text::{Export, TextFormat, import};
 use mnemon_node::{Mode, Node, RestorePlan};
 use mnemon_store::Durability;
 use mnemon_table::schema::{AttributeType, Kind, Schema, Storage};
@@ -192,15 +191,13 @@ async fn disc_only_tables_survive_text_export_and_import() -> Result<(), TableEr
     let whole = all(&node).await;
     for format in [TextFormat::Jsonl, TextFormat::Csv] {
         for (at, (name, kind)) in KINDS.into_iter().enumerate() {
-            let moment = node.catalog().admin().moment(60_000).await;
-            let still = moment.tables().iter().find(|still| still.schema.name() == name).expect("the table");
-            let (mut text, options) = (Vec::new(), TextOptions { format, expiry: true });
-            let count = export(&moment, still, options, &mut text, &Progress::default()).expect("an export");
+            let (export, mut text) =
+                (Export::open(node.catalog(), name).await.expect("the table"), Vec::new());
+            let count = export.write(format, &mut text).expect("an export");
             assert_eq!(count as usize, whole[at].records.len(), "{name} {kind:?}");
-            drop(moment);
             let table = table(&node, name);
             table.clear().await?;
-            assert_eq!(import(&table, format, &text[..]).await.expect("an import"), count);
+            assert_eq!(import(node.catalog(), &table, format, &text[..]).await.expect("an import"), count);
         }
         assert_eq!(all(&node).await, whole, "{format:?}");
     }

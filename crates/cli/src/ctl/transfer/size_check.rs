@@ -2,7 +2,7 @@
 
 use std::io::{self, Read as _, Write};
 
-use mnemon_backup::text::{TextFormat, put_json, records};
+use mnemon_backup::text::{ImportOptions, Quotes, TextFormat, records};
 use mnemon_http::api::BODY_BYTES_MAX;
 use mnemon_table::database_number;
 use mnemon_table::schema::Schema;
@@ -79,10 +79,11 @@ impl<'t, W> SizeCheck<'t, W> {
         }
         let schema = self.schema.as_ref()?;
         let text = self.heading.as_slice().chain(self.record.as_slice());
-        let found =
-            records(TextFormat::Csv, schema, database_number(table).is_some(), text).ok()?.next()?.ok()?;
+        let mut options = ImportOptions::from(TextFormat::Csv);
+        options.quotes = Some(Quotes::Json);
+        let found = records(options, schema, database_number(table).is_some(), text).ok()?.next()?.ok()?;
         let mut json = Vec::new();
-        put_json(found.record.as_ref(), &schema.attribute_names(), found.expiry, &mut json).ok()?;
+        found.put_json(&schema.attribute_names(), &mut json).ok()?;
         Some(json.len())
     }
 }

@@ -1,5 +1,5 @@
-//! Serialization of streams. The text form is `{stream, [["1-0", [field, value, …]], …]}` and omits consumer
-//! groups.
+//! Serialization of streams. The text form is `{stream, [["1-0", [field, value, …]], …]}`. It has a third element,
+//! `[last ID, last deleted ID, entries added, groups]`, unless the entries imply all of these.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use mnemon_term::Term;
 use serde::{Deserialize, Serialize};
 
 use super::{Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata};
-use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
+use crate::collection::formats::{Formats, binary, bytes_of_term, bytes_of_terms, tagged};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -49,24 +49,90 @@ impl Formats for Stream {
         let entry = |entry: StreamEntry<'_>| {
             Term::list([entry.id().to_string().into(), Term::list(entry.fields().map(binary))])
         };
-        tagged(Self::NAME, self.range(StreamId::MIN..=StreamId::MAX).map(entry))
+        let entries = self.range(StreamId::MIN..=StreamId::MAX).map(entry);
+        let StreamMetadata { last, last_deleted, added } = self.facts();
+        let newest = self.len().checked_sub(1).and_then(|place| self.nth(place)).map(|entry| entry.id());
+        let implied = (newest.unwrap_or_default(), StreamId::MIN, self.len() as u64);
+        if (last, last_deleted, added) == implied && self.groups().next().is_none() {
+            return tagged(Self::NAME, entries);
+        }
+        let groups = Term::list(self.groups().map(|(name, group)| group_term(name, group)));
+        let state = Term::list([id_term(last), id_term(last_deleted), number_term(added), groups]);
+        Term::tuple([Term::atom(Self::NAME), Term::list(entries), state])
     }
 
     fn from_term(term: &Term) -> Option<Self> {
-        let mut stream = Self::default();
-        for entry in untagged(Self::NAME, term)? {
-            let Term::List(parts) = entry else { return None };
-            let [Term::Binary(id), Term::List(fields)] = &**parts else { return None };
-            let (ms, sequence) = std::str::from_utf8(id).ok()?.split_once('-')?;
-            let id = StreamId { ms: ms.parse().ok()?, sequence: sequence.parse().ok()? };
-            let fields = bytes_of_terms(fields)?;
-            let fields: Vec<&[u8]> = fields.iter().map(|field| &**field).collect();
-            if !stream.push(id, &fields) {
-                return None;
+        let Term::Tuple(parts) = term else { return None };
+        let (entries, state) = match &**parts {
+            [Term::Atom(tag), entries, state @ ..] if tag.as_str() == Self::NAME && state.len() <= 1 => {
+                (entries, state.first())
             }
+            _ => return None,
+        };
+        let mut stream = Self::default();
+        for entry in elements(entries)? {
+            let [id, fields] = elements(entry)? else { return None };
+            let fields = bytes_of_terms(elements(fields)?)?;
+            let fields: Vec<&[u8]> = fields.iter().map(|field| &**field).collect();
+            stream.push(parse_id(id)?, &fields).then_some(())?;
+        }
+        let Some(state) = state else { return Some(stream) };
+        let [last, last_deleted, added, groups] = elements(state)? else { return None };
+        let last = parse_id(last).filter(|last| *last >= stream.facts().last)?;
+        let (last_deleted, added) = (parse_id(last_deleted)?, parse_number(added)?);
+        stream.set_metadata(StreamMetadata { last, last_deleted, added });
+        for group in elements(groups)? {
+            let (name, group) = parse_group(group)?;
+            stream.put_group(&name, group);
         }
         Some(stream)
     }
+}
+
+/// `[name, last delivered ID, [[consumer, last seen], …], [[ID, consumer, delivery time, deliveries], …]]`
+fn group_term(name: &[u8], group: &Group) -> Term {
+    let consumers = group.consumers.iter().map(|(name, ms)| Term::list([binary(name), number_term(*ms)]));
+    let pending = group.pending.iter().map(|(id, of)| {
+        Term::list([id_term(*id), binary(&of.consumer), number_term(of.given_ms), number_term(of.count)])
+    });
+    Term::list([binary(name), id_term(group.last), Term::list(consumers), Term::list(pending)])
+}
+
+fn parse_group(term: &Term) -> Option<(Vec<u8>, Group)> {
+    let [name, last, consumers, pending] = elements(term)? else { return None };
+    let mut group = Group { last: parse_id(last)?, ..Group::default() };
+    for consumer in elements(consumers)? {
+        let [name, seen_ms] = elements(consumer)? else { return None };
+        group.touch_consumer(&bytes_of_term(name)?, parse_number(seen_ms)?);
+    }
+    for entry in elements(pending)? {
+        let [id, consumer, given_ms, count] = elements(entry)? else { return None };
+        let consumer = group.consumers.get_key_value(&*bytes_of_term(consumer)?)?.0.clone();
+        let pending = Pending { consumer, given_ms: parse_number(given_ms)?, count: parse_number(count)? };
+        group.pending.insert(parse_id(id)?, pending);
+    }
+    Some((bytes_of_term(name)?.into_owned(), group))
+}
+
+fn elements(term: &Term) -> Option<&[Term]> {
+    if let Term::List(elements) = term { Some(elements) } else { None }
+}
+
+fn id_term(id: StreamId) -> Term {
+    id.to_string().into()
+}
+
+fn parse_id(term: &Term) -> Option<StreamId> {
+    let (ms, sequence) = term.as_str()?.split_once('-')?;
+    Some(StreamId { ms: ms.parse().ok()?, sequence: sequence.parse().ok()? })
+}
+
+fn number_term(number: u64) -> Term {
+    Term::Int(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+fn parse_number(term: &Term) -> Option<u64> {
+    if let Term::Int(number) = term { u64::try_from(*number).ok() } else { None }
 }
 
 #[derive(Serialize, Deserialize)]
