@@ -254,7 +254,7 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
         ("access_mode", word(schema.access().to_string())),
         ("storage", word(schema.storage().to_string())),
         ("copies", Term::from(catalog.directory().current_placement(&schema).to_string().as_str())),
-        ("protected", Term::from(schema.is_protected())),
+        ("protected", Term::from(mnemon_table::is_protected(&table))),
         ("load_order", Term::Int(schema.load_order().into())),
         ("partitions", Term::Int(schema.partitions().unwrap_or(0).into())),
         ("schema_version", Term::Int(schema.version().cast_signed())),

@@ -167,7 +167,7 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
             |layout| layout.copies.to_string(),
         ),
         eventual: layout.map_or(schema.consistency(), |layout| layout.consistency) == Consistency::Eventual,
-        protected: schema.is_protected(),
+        protected: mnemon_table::is_protected(table),
         ttl_ms: schema.ttl_ms(),
         max_entries: schema.max_entries(),
         max_bytes: schema.max_bytes(),

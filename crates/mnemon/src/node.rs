@@ -23,7 +23,7 @@ use futures_util::future::{BoxFuture, Shared};
 use mnemon_distribution::Cluster;
 use mnemon_otp::System;
 use mnemon_table::schema::{AccessMode, Placement, Schema};
-use mnemon_table::{Catalog, TableChange, TableError as Error};
+use mnemon_table::{Bound, Catalog, TableChange, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -344,8 +344,9 @@ impl Node {
         .await
     }
 
-    /// Marks a table as protected, or removes the mark. Dropping, clearing and restoring a protected table fail with
-    /// [`Error::Protected`], through every interface. Its records can still be written and deleted.
+    /// Marks a table or one of `db0`…`db15` as protected, or removes the mark. These changes then fail with
+    /// [`Error::Protected`], through every interface: a drop, clear or restore, a new or stricter time to live or bound, a
+    /// move from disk to RAM, and the removal of an attribute. Records can still be written and deleted.
     ///
     /// # Errors
     /// [`Error::NoTable`].
@@ -367,7 +368,7 @@ impl Node {
     /// Opening the table with a definition that has a time to live sets that one again.
     ///
     /// # Errors
-    /// [`Error::NoTable`]; [`Error::BadSchema`] for zero.
+    /// [`Error::NoTable`], [`Error::Protected`]; [`Error::BadSchema`] for zero.
     pub async fn set_ttl(&self, table: &str, ttl: Option<Duration>) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
         audited(
@@ -400,25 +401,26 @@ impl Node {
         .await
     }
 
-    /// Replaces the maximum number of records and of bytes of a table; `None` means no limit. Excess records are
-    /// evicted in the background.
+    /// Sets or removes the maximum number of records of a table. Excess records are evicted in the background.
     ///
     /// # Errors
-    /// [`Error::NoTable`]; [`Error::BadSchema`] for 0, and for a bound on a disk-only table.
-    pub async fn set_bounds(
-        &self,
-        table: &str,
-        max_entries: Option<u64>,
-        max_bytes: Option<u64>,
-    ) -> Result<(), Error> {
-        self.0.catalog.catch_up_if_unknown(table).await?;
-        audited(
-            &self.0.catalog,
-            "set_bounds",
-            table,
-            self.0.catalog.admin().change_table_bounds(table, max_entries, max_bytes),
-        )
-        .await
+    /// [`Error::NoTable`], [`Error::Protected`]; [`Error::BadSchema`] for 0, and for a bound on a disk-only table.
+    pub async fn set_max_entries(&self, table: &str, limit: Option<u64>) -> Result<(), Error> {
+        self.set_bound(table, Bound::Entries(limit)).await
+    }
+
+    /// Like [`set_max_entries`](Self::set_max_entries), for the bytes of a table's records.
+    ///
+    /// # Errors
+    /// Same as `set_max_entries`.
+    pub async fn set_max_bytes(&self, table: &str, limit: Option<u64>) -> Result<(), Error> {
+        self.set_bound(table, Bound::Bytes(limit)).await
+    }
+
+    async fn set_bound(&self, table: &str, bound: Bound) -> Result<(), Error> {
+        let (catalog, bounds) = (&self.0.catalog, [bound]);
+        catalog.catch_up_if_unknown(table).await?;
+        audited(catalog, "set_bounds", table, catalog.admin().change_table_bounds(table, &bounds)).await
     }
 
     /// Replicates a local table, with all its records, to the nodes of `placement`. Reads and writes continue

@@ -14,7 +14,7 @@ mod collection;
 mod config;
 pub(crate) mod connection;
 mod counter;
-mod database;
+pub(crate) mod database;
 #[cfg(test)]
 mod docs;
 pub(crate) mod entry;

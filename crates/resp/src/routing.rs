@@ -186,8 +186,10 @@ pub(crate) fn needs_router(
     let follows_moves = follows_moves && !matches!(command.run, Run::Schema(_));
     let directory = catalog.directory();
     tables_to_reach(command, args, database).iter().any(|table| {
-        // Any node can alter a partitioned table.
-        let alters = command.splitting == Splitting::Alter && directory.partitioned_table(table).is_some();
+        // Any node can alter a partitioned table, and protect a partitioned database.
+        let alters = command.splitting == Splitting::Alter
+            && (directory.partitioned_table(table).is_some()
+                || command.name == "t.protect" && directory.partitions_of(table).is_some());
         directory.remote_group(table).is_some() && !alters || follows_moves && catalog.is_moving(table)
     })
 }

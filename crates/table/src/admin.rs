@@ -13,7 +13,7 @@ mod repair;
 
 pub use allocator::{GroupAllocator, GroupPlace};
 pub use alter::record_change::RecordChange;
-pub use alter::settings::Mark;
+pub use alter::settings::{Bound, Mark};
 pub use alter::storage::StorageController;
 pub use backup::bulk_load::BulkLoad;
 pub use backup::cut::{Cut, CutRows, CutTable};

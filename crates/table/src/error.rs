@@ -84,7 +84,7 @@ pub enum TableError {
     ReadOnly(String),
     /// The table is marked as protected.
     #[error(
-        "table {0:?} is protected from being dropped, cleared or restored; remove the mark first with T.PROTECT (in Rust, `Node::set_protected`)"
+        "table {0:?} is protected from changes that discard its data; remove the mark first with T.PROTECT (in Rust, `Node::set_protected`)"
     )]
     Protected(String),
     /// The table's records are still being read from the disk.

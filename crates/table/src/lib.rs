@@ -20,6 +20,7 @@ mod local;
 mod object;
 mod operations;
 mod prepared;
+mod protection;
 pub mod query;
 
 mod record_scan;
@@ -39,7 +40,7 @@ mod traversal;
 mod type_faults;
 
 pub use admin::{
-    Admin, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, GroupAllocator, GroupPlace,
+    Admin, Bound, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, GroupAllocator, GroupPlace,
     LayoutChange, Mark, MissingTable, Pages, RecordChange, RestoreInto, RowReplacement, StorageController,
     TableChange, TableSnapshot,
 };
@@ -62,6 +63,7 @@ pub use local::reading::KeyRange;
 pub use local::{LocalTable, PendingOp, Submitted};
 pub use object::Object;
 pub use prepared::Prepared;
+pub use protection::is_protected;
 pub use record_scan::RecordScan;
 pub use rekeying::Rekeying;
 pub use router::remote::RemoteError;

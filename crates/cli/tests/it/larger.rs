@@ -98,7 +98,14 @@ fn a_disc_only_table_stays_within_its_memory_budget_as_it_grows() {
     let data = place("larger");
     let (node, mut client) = start(&data);
     let mut create = cmd("T.CREATE");
-    create.arg("large").arg("KIND").arg("ordered_set").arg("ATTRS").arg("id:int,text");
+    create
+        .arg("large")
+        .arg("KIND")
+        .arg("ordered_set")
+        .arg("ATTRS")
+        .arg("id:int,text")
+        .arg("DROP")
+        .arg("more");
     create.arg("STORAGE").arg("disc_only").arg("DURABILITY").arg("none");
     create.query::<()>(&mut client).expect("a new table");
     let before = resident_bytes(&node, "VmRSS");

@@ -52,6 +52,7 @@ mod partitioned_tables;
 mod partitioning;
 mod partitions;
 mod process;
+mod protection;
 mod ram_recovery;
 mod redis_cluster;
 mod redis_export;

@@ -112,7 +112,7 @@ function protection(name, of, refresh) {
     await command(["T.PROTECT", name, of.protected ? "off" : "on"]);
     await refresh();
   };
-  return el("span", { class: "actions" }, of.protected ? el("span", { class: "good" }, "on: it cannot be dropped, cleared or restored") : "off",
+  return el("span", { class: "actions" }, of.protected ? el("span", { class: "good" }, "on: changes that discard its data are refused") : "off",
     of.writable && button(of.protected ? "Remove protection" : "Protect", toggle));
 }
 
@@ -131,7 +131,7 @@ async function one(place, name) {
       ["Size limit", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
       ["Subscribers", number(of.subscribers)], ["Damage", of.damage && el("span", { class: "bad" }, of.damage)],
       ["Copies", of.copies + (of.eventual ? ", eventually consistent" : "")], ["Partitions", of.placement[0].name !== name && number(of.placement.length)],
-      ["Protection", !isDatabase(name) && protection(name, of, refresh)],
+      ["Protection", protection(name, of, refresh)],
     ]));
     return of;
   };

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use mnemon_table::schema::{Consistency, Placement, Schema, durability_text};
-use mnemon_table::{Catalog, LayoutChange, TableError as Error};
+use mnemon_table::{Bound, Catalog, LayoutChange, TableError as Error};
 
 use crate::audit::audited;
 
@@ -197,9 +197,10 @@ pub(super) async fn apply(
         .await?;
     }
     if differs(Setting::MaxEntries) || differs(Setting::MaxBytes) {
-        let bounds = (source(Setting::MaxEntries).max_entries(), source(Setting::MaxBytes).max_bytes());
-        audited(catalog, "set_bounds", name, catalog.admin().change_table_bounds(name, bounds.0, bounds.1))
-            .await?;
+        let entries = differs(Setting::MaxEntries).then(|| Bound::Entries(definition.max_entries()));
+        let bytes = differs(Setting::MaxBytes).then(|| Bound::Bytes(definition.max_bytes()));
+        let bounds = Vec::from_iter(entries.into_iter().chain(bytes));
+        audited(catalog, "set_bounds", name, catalog.admin().change_table_bounds(name, &bounds)).await?;
     }
     if differs(Setting::Access) {
         audited(

@@ -30,6 +30,7 @@ mod partitioned;
 mod partitioning;
 mod placements;
 mod processes;
+mod protection;
 mod queries;
 mod ram;
 mod readme;

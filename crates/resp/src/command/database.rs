@@ -1,7 +1,7 @@
 //! Commands on whole databases: size, flush and swap.
 
 use mnemon_store::{Op, TableOp};
-use mnemon_table::TableError;
+use mnemon_table::{Catalog, TableError};
 
 use crate::answer::Answer;
 use crate::command::argument::{self, arg, integer, is};
@@ -22,9 +22,12 @@ fn has_valid_flush_args(args: Args<'_>) -> bool {
 }
 
 /// `FLUSHDB [ASYNC|SYNC]`
-pub(super) fn flushdb<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+pub(super) fn flushdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if !has_valid_flush_args(args) {
         return error_reply::SYNTAX.into();
+    }
+    if let Err(refusal) = context.database.check_unprotected() {
+        return error_reply::from_table_error(&refusal).into();
     }
     Plan::on_database(Op::Clear, |_, _, outcome| {
         outcome.map_or_else(error_reply::from_string_error, |_| Answer::OK)
@@ -44,6 +47,9 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         (Ok(one), Ok(other)) => (context.catalog.database(one), context.catalog.database(other)),
         (Err(refusal), _) | (_, Err(refusal)) => return refusal.into(),
     };
+    if let Err(refusal) = one.check_unprotected().and_then(|()| other.check_unprotected()) {
+        return error_reply::from_table_error(&refusal).into();
+    }
     if let Some(shared) = [one, other].into_iter().find(|database| database.is_shared()) {
         let cause = "the database is replicated, and SWAPDB works only on local databases";
         return error_reply::from_table_error(&TableError::Unsupported { table: shared.name(), cause })
@@ -56,10 +62,18 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
+/// Checks all databases, so that a refused `FLUSHALL` clears none.
+pub(crate) fn check_none_protected(catalog: &Catalog) -> Result<(), TableError> {
+    catalog.databases().try_for_each(|(_, database)| database.check_unprotected())
+}
+
 /// `FLUSHALL [ASYNC|SYNC]`: clears all numbered databases, but not named tables.
 pub(super) fn flushall<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if !has_valid_flush_args(args) {
         return error_reply::SYNTAX.into();
+    }
+    if let Err(refusal) = check_none_protected(context.catalog) {
+        return error_reply::from_table_error(&refusal).into();
     }
     // The router handles remote databases. If one has just left this node, its clear must fail instead of being skipped.
     let clear = context.catalog.databases().map(|(_, table)| TableOp { table: table.id(), op: Op::Clear });

@@ -356,7 +356,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("t.place", -4, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::place), "Replicate or partition a table or database across cluster nodes").splits(Splitting::AnyNode).cost("O(N)"),
     entry("t.copy", -4, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::copy), "Add, drop or move a replica of a table").splits(Splitting::AnyNode).cost("O(N)"),
     entry("t.access", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_access), "Make a table read-only or writable").splits(Splitting::Alter).cost("O(1)"),
-    entry("t.protect", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::protect), "Make a table refuse to be dropped, cleared or restored").splits(Splitting::Alter).cost("O(1)"),
+    entry("t.protect", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::protect), "Make a table or database refuse changes that discard its data").splits(Splitting::Alter).cost("O(1)"),
     entry("t.ttl", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_ttl), "Change the time to live of a table's future writes").splits(Splitting::Alter).cost("O(1)"),
     entry("t.bounds", -2, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_bounds), "Change the size limits of a table").splits(Splitting::Alter).cost("O(n) if the table had no limits, otherwise O(1)"),
     entry("t.transform", -2, WRITE | DENYOOM | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_transform::transform), "Convert a table's records to a new schema").splits(Splitting::Alter).cost("O(n); a local table rejects writes until it completes"),

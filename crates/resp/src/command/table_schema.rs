@@ -10,7 +10,7 @@ use mnemon_table::schema::{
     AccessMode, Consistency, IndexSpec, Kind, Placement, SchemaBuilder, Storage, parse_attributes,
     parse_durability,
 };
-use mnemon_table::{Catalog, CopyChange, LayoutChange, Table, TableError};
+use mnemon_table::{Bound, Catalog, CopyChange, LayoutChange, Table, TableError, is_protected};
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
@@ -242,29 +242,34 @@ pub(super) fn set_ttl(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFut
     Ok(change(context, |catalog| async move { catalog.admin().change_table_ttl(&name, ttl_ms).await }))
 }
 
-/// `T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]`
+/// `T.BOUNDS table [MAXENTRIES n|none] [MAXBYTES n|none]`: keeps the limit that it does not mention.
 pub(super) fn set_bounds(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    let (name, mut once) = (text(args, 1), SeenOptions::default());
-    let (mut max_entries, mut max_bytes) = (None, None);
+    const USAGE: &str = "'; usage: T.BOUNDS table [MAXENTRIES n|none] [MAXBYTES n|none]";
+    let (name, mut once, mut bounds) = (text(args, 1), SeenOptions::default(), Vec::new());
     for place in (2..args.len()).step_by(2) {
         let option = arg(args, place);
-        match args.get(place + 1) {
-            Some(value) if is("MAXENTRIES", option) => max_entries = Some(positive(option, value)?),
-            Some(value) if is("MAXBYTES", option) => max_bytes = Some(positive(option, value)?),
+        let limit = |value: &[u8]| (!is("none", value)).then(|| positive(option, value)).transpose();
+        bounds.push(match args.get(place + 1) {
+            Some(value) if is("MAXENTRIES", option) => Bound::Entries(limit(value)?),
+            Some(value) if is("MAXBYTES", option) => Bound::Bytes(limit(value)?),
             _ => {
-                let usage = "'; usage: T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]";
                 return Err(error_reply::with_quoted_input(
                     "ERR unknown or incomplete option '",
                     option,
-                    usage,
+                    USAGE,
                 ));
             }
-        }
+        });
         once.insert_unique(option)?;
     }
-    Ok(change(context, |catalog| async move {
-        catalog.admin().change_table_bounds(&name, max_entries, max_bytes).await
-    }))
+    if bounds.is_empty() {
+        return Err(error_reply::with_quoted_input(
+            "ERR no limit was given for table '",
+            arg(args, 1),
+            USAGE,
+        ));
+    }
+    Ok(change(context, |catalog| async move { catalog.admin().change_table_bounds(&name, &bounds).await }))
 }
 
 /// `T.STORAGE table ram|disc|disc_only [DURABILITY d]`
@@ -398,6 +403,7 @@ pub(crate) fn describe_partitioned(
             (Reply::StaticBulk("storage"), Reply::StaticBulk(if layout.in_ram { "ram" } else { "disc" })),
             (Reply::StaticBulk("consistency"), Reply::bulk(layout.consistency.to_string())),
             (Reply::StaticBulk("durability"), effective_durability(table).map_or(Reply::Null, Reply::bulk)),
+            (Reply::StaticBulk("protected"), number(is_protected(table).into())),
         ];
     }
     facts.retain(|(name, _)| !of_one_copy.into_iter().any(|own| *name == Reply::StaticBulk(own)));
@@ -469,7 +475,7 @@ fn describe(table: &Table, placement: &Placement) -> Vec<(Reply, Reply)> {
         ("disc_bytes", optional(info.disc_bytes)),
         ("expiring", number(info.expiring as u64)),
         ("subscribers", number(info.subscribers as u64)),
-        ("protected", number(schema.is_protected().into())),
+        ("protected", number(is_protected(table).into())),
         ("unique", indexes(true)),
     ];
     let annotation = schema.annotation().map(|text| ("annotation", Reply::bulk(text)));

@@ -13,7 +13,7 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
 const USAGE: &str = "'; usage: T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] \
-                     [DEFAULTS json-object]";
+                     [DROP name,...] [DEFAULTS json-object]";
 
 /// The parsed options.
 #[derive(Default)]
@@ -21,13 +21,14 @@ struct TransformOptions<'a> {
     attributes: Option<&'a [u8]>,
     indexes: Option<&'a [u8]>,
     renames: Option<&'a [u8]>,
+    drops: Option<&'a [u8]>,
     defaults: Option<&'a [u8]>,
 }
 
-/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]`:
-/// each attribute takes its values from the old attribute of the same name, or from the one it was renamed
-/// from. A new attribute gets its default, or nil. Indexes on surviving attributes are kept unless `INDEX`
-/// lists the new set. Returns the number of records.
+/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DROP name,...]
+/// [DEFAULTS json-object]`: each attribute takes its values from the old attribute of the same name, or from the one
+/// it was renamed from. A new attribute gets its default, or nil. Values are discarded only if `DROP` names their
+/// attribute. Indexes on surviving attributes are kept unless `INDEX` lists the new set. Returns the number of records.
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = String::from_utf8_lossy(arg(args, 1));
     let table = match context.catalog.directory().partitioned_table(&name) {
@@ -47,6 +48,7 @@ pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
     let source = Schema::clone(&table.schema());
     let schema = schema(&source, &wanted).map_err(|error| error_reply::from_table_error(&error))?;
     let reshape = reshape(&source, &schema, &wanted)?;
+    check_discarded(&source, &reshape, &wanted).map_err(|error| error_reply::from_table_error(&error))?;
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
         match catalog.admin().reshape_table(source, schema, reshape).await {
@@ -72,6 +74,7 @@ fn options(args: Args<'_>) -> Result<TransformOptions<'_>, Answer> {
             () if is("ATTRS", option) => &mut wanted.attributes,
             () if is("INDEX", option) => &mut wanted.indexes,
             () if is("RENAME", option) => &mut wanted.renames,
+            () if is("DROP", option) => &mut wanted.drops,
             () if is("DEFAULTS", option) => &mut wanted.defaults,
             () => return Err(error_reply::with_quoted_input("ERR unknown option '", option, USAGE)),
         };
@@ -95,7 +98,11 @@ fn names(list: &[u8]) -> Vec<String> {
 fn schema(old: &Schema, wanted: &TransformOptions<'_>) -> Result<Schema, TableError> {
     let attributes = match wanted.attributes {
         Some(attributes) => parse_attributes(&String::from_utf8_lossy(attributes))?,
-        None => old.attributes().to_vec(),
+        None => {
+            let dropped = wanted.drops.map(names).unwrap_or_default();
+            let kept = old.attributes().iter().filter(|of| dropped.iter().all(|name| name != of.name()));
+            kept.cloned().collect()
+        }
     };
     let stays = |name: &str| attributes.iter().any(|attribute| attribute.name() == name);
     let renames = wanted.renames.map(names).unwrap_or_default();
@@ -118,6 +125,26 @@ fn schema(old: &Schema, wanted: &TransformOptions<'_>) -> Result<Schema, TableEr
     plain.into_iter().chain(unique).fold(builder, SchemaBuilder::index_spec).build()
 }
 
+/// Checks that `DROP` names exactly the attributes whose values would be discarded.
+fn check_discarded(old: &Schema, reshape: &Reshape, wanted: &TransformOptions<'_>) -> Result<(), TableError> {
+    let dropped = wanted.drops.map(names).unwrap_or_default();
+    let mut unnamed = Vec::new();
+    for (place, name) in (0..).zip(old.attribute_names()) {
+        match (reshape.keeps(place), dropped.iter().any(|dropped| dropped == name)) {
+            (true, true) => return Err(TableError::BadSchema(format!("{name} is both renamed and dropped"))),
+            (false, false) => unnamed.push(name),
+            _ => {}
+        }
+    }
+    if unnamed.is_empty() {
+        return Ok(());
+    }
+    let (table, names) = (old.name(), unnamed.join(","));
+    Err(TableError::BadSchema(format!(
+        "table {table:?} would lose the values of {names}; keep them with ATTRS or RENAME, or discard them with DROP {names}"
+    )))
+}
+
 /// Maps each new attribute to its source.
 fn reshape(old: &Schema, new: &Schema, wanted: &TransformOptions<'_>) -> Result<Reshape, Answer> {
     let mut reshape = Reshape::by_name(old, new);
@@ -128,6 +155,12 @@ fn reshape(old: &Schema, new: &Schema, wanted: &TransformOptions<'_>) -> Result<
             &format!(" is not an attribute of the {what} schema"),
         )
     };
+    for name in wanted.drops.map(names).unwrap_or_default() {
+        old.place_of(&name).ok_or_else(|| unknown(&name, "old"))?;
+        if let Some(place) = new.place_of(&name) {
+            reshape.0[usize::from(place)] = Column::Constant(Term::nil());
+        }
+    }
     for rename in wanted.renames.map(names).unwrap_or_default() {
         let Some((from, to)) = rename.split_once(':') else {
             return Err(error_reply::with_quoted_input(

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::answer::Answer;
 use crate::command::argument::arg;
+use crate::command::database::check_none_protected;
 use crate::command::key::walk;
 use crate::command::request::Request;
 use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
@@ -50,6 +51,7 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
         return splitter.by_keys(&of);
     }
     if command.splitting == Splitting::FlushAll {
+        check_none_protected(catalog).map_err(|cause| refused(&cause))?;
         return Ok(splitter.flush_all());
     }
     let tables = tables_to_reach(command, args, caller.database);

@@ -15,8 +15,15 @@ use crate::workloads::ATTRIBUTES;
 pub(super) async fn add_attribute(cluster: &Rc<Cluster>, table: &Table, via: usize) -> Done {
     let (name, number) = (&table.name, cluster.history.new_value());
     if number.is_multiple_of(2) && !table.is_eventual() {
-        return command(cluster, via, None, &format!("T.TRANSFORM {name} ATTRS {ATTRIBUTES},added{number}"))
-            .await;
+        let added = embedded::call(&cluster.nodes[via].machine, name, |_, table| async move {
+            let schema = Arc::clone(&table.schema());
+            let added = schema.attribute_names().into_iter().filter(|name| name.starts_with("added"));
+            Ok(Vec::from_iter(added).join(","))
+        });
+        let added = added.await?;
+        let dropping = if added.is_empty() { added } else { format!(" DROP {added}") };
+        let transform = format!("T.TRANSFORM {name} ATTRS {ATTRIBUTES},added{number}{dropping}");
+        return command(cluster, via, None, &transform).await;
     }
     let call = embedded::call(&cluster.nodes[via].machine, name, move |catalog, table| {
         append(catalog, table.name(), number)

@@ -1,6 +1,7 @@
 //! Changes the schema, the indexes and the storage of a table.
 
 pub(super) mod collations;
+mod database_mark;
 pub(super) mod dispatch;
 pub(super) mod goal;
 pub(super) mod indexes;

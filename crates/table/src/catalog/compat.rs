@@ -61,7 +61,6 @@ impl Catalog {
         fn change_layout(name: &str, change: LayoutChange) -> Result<(), TableError>;
         fn change_table_access_mode(name: &str, access: AccessMode) -> Result<(), TableError>;
         fn change_table_annotation(name: &str, old: &str, new: &str) -> Result<(), TableError>;
-        fn change_table_bounds(name: &str, max_entries: Option<u64>, max_bytes: Option<u64>) -> Result<(), TableError>;
         fn change_table_load_order(name: &str, order: i32) -> Result<(), TableError>;
         fn change_table_storage(name: &str, storage: Storage, durability: Durability) -> Result<(), TableError>;
         fn change_table_ttl(name: &str, ttl_ms: Option<u64>) -> Result<(), TableError>;

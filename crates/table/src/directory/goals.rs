@@ -4,7 +4,7 @@ use mnemon_store::TableId;
 use mnemon_store::group::EVENTUAL_GROUP;
 
 use super::Directory;
-use super::encoding::{PARTITIONS, StoredDefinition, database_number, table_of_partition};
+use super::encoding::{DATABASE_NAMES, PARTITIONS, StoredDefinition, database_number, table_of_partition};
 use crate::schema::Schema;
 
 impl Directory {
@@ -22,9 +22,22 @@ impl Directory {
 
     /// A table's goal in this node's replica of the main group, which may be outdated.
     pub(crate) fn goal(&self, name: &str) -> Option<StoredDefinition> {
-        let placeholder = self.goal_placeholder(name)?;
+        self.goal_placeholder(name).and_then(|_| self.placeholder_definition(name))
+    }
+
+    /// The definition of a table's placeholder in this node's replica of the main group.
+    pub(crate) fn placeholder_definition(&self, name: &str) -> Option<StoredDefinition> {
+        let placeholder = self.placeholder_named(name)?;
         let copy = self.groups.main(name).ok()?.store().copy(placeholder).ok()?;
         StoredDefinition::parse(placeholder, copy.definition()).ok()
+    }
+
+    /// Whether a database is protected. Its placeholder decides, if it has one.
+    pub(crate) fn is_database_protected(&self, number: usize) -> bool {
+        match self.placeholder_definition(DATABASE_NAMES[number]) {
+            Some(stored) => stored.schema().is_protected(),
+            None => self.local.used_database(number).is_some_and(|table| table.schema().is_protected()),
+        }
     }
 
     /// The goal of the table whose layout includes this partition. A partition that is being filled has none.

@@ -186,13 +186,12 @@ impl TableVersion {
         self.follow(sum, request, Reply::count).await
     }
 
-    /// Checks that the table may be dropped, cleared or restored. That is the only way to repair a damaged one.
+    /// Checks that the table or database may be dropped, cleared or restored. A damaged or lost one always may.
     ///
     /// # Errors
     /// `Protected`.
     pub fn check_unprotected(&self) -> Result<(), TableError> {
-        let is_refused = self.schema().is_protected() && self.damage().is_none();
-        if is_refused { Err(TableError::Protected(self.name())) } else { Ok(()) }
+        crate::protection::check_discard(self)
     }
 
     /// Deletes all records. O(shards); memory is freed without blocking writers.

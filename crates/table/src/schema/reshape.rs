@@ -27,6 +27,12 @@ impl Reshape {
         Self(new.attribute_names().iter().map(column).collect())
     }
 
+    /// Whether any new attribute takes the values of the old one at this position.
+    #[must_use]
+    pub fn keeps(&self, place: u16) -> bool {
+        self.0.contains(&Column::Old(place))
+    }
+
     /// The values of the new attributes, if this only appends constants.
     pub(crate) fn appended_to(&self, old: &Schema, new: &Schema) -> Option<Vec<Term>> {
         let (kept, added) = self.0.split_at_checked(old.arity())?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mnemon_store::{Kind, ManualClock, Op, TableOp};
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
-use mnemon_table::{Catalog, KeyRange, Table, TableError, TransactionOptions};
+use mnemon_table::{Bound, Catalog, KeyRange, Table, TableError, TransactionOptions};
 use mnemon_term::{Record, Term};
 
 const BOUND: i64 = 100;
@@ -114,7 +114,7 @@ async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
         let table = catalog.admin().create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
         for (bound, size) in [(None, 1_000), (Some(600), 600), (Some(10), 10), (None, 1_000)] {
-            catalog.admin().change_table_bounds("t", bound, None).await.unwrap();
+            catalog.admin().change_table_bounds("t", &[Bound::Entries(bound)]).await.unwrap();
             if bound.is_none() {
                 for key in 0..1_000 {
                     table.write(record(key).as_ref()).await.unwrap();
@@ -124,14 +124,14 @@ async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
             assert_eq!(table.local().unwrap().size(), size, "{kind:?}, {bound:?}");
         }
         let half = table.local().unwrap().info().memory_bytes / 2;
-        catalog.admin().change_table_bounds("t", None, Some(half as u64)).await.unwrap();
+        catalog.admin().change_table_bounds("t", &[Bound::Bytes(Some(half as u64))]).await.unwrap();
         table.local().unwrap().expire(256);
         assert!(
             (400..600).contains(&table.local().unwrap().size()),
             "{kind:?}: {}",
             table.local().unwrap().size()
         );
-        let refused = catalog.admin().change_table_bounds("t", Some(0), None).await;
+        let refused = catalog.admin().change_table_bounds("t", &[Bound::Entries(Some(0))]).await;
         assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
     }
 }

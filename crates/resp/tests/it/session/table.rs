@@ -142,6 +142,30 @@ fn refusals_begin_with_a_word_that_programs_can_match() {
 }
 
 #[test]
+fn a_transformation_discards_only_the_attributes_that_it_names_for_that() {
+    let mut client = Node::new().client();
+    client.set_up(&["T.CREATE t ATTRS id,name,email", "T.WRITE t [1,2,3]"]);
+    for options in [
+        "ATTRS id,name,emial",
+        "ATTRS id DROP name",
+        "RENAME name:email",
+        "DROP emial",
+        "ATTRS id,name,mail RENAME email:mail DROP email",
+    ] {
+        error(&mut client, &format!("T.TRANSFORM t {options}"), "BADSCHEMA");
+    }
+    for (options, record) in [
+        ("RENAME name:email,email:name", r#"{"id":1,"name":3,"email":2}"#),
+        ("ATTRS id,name,email DROP name", r#"{"id":1,"name":null,"email":2}"#),
+        ("ATTRS id,name RENAME email:name DROP name", r#"{"id":1,"name":2}"#),
+        ("DROP name", r#"{"id":1}"#),
+    ] {
+        assert_eq!(client.say(&format!("T.TRANSFORM t {options}")), ":1\r\n");
+        assert_eq!(client.strings("T.READ t 1"), [record]);
+    }
+}
+
+#[test]
 fn a_transformation_reshapes_records_keeps_indexes_and_fills_in_defaults() {
     let mut client = users(&Node::new());
     let transform =
@@ -149,7 +173,7 @@ fn a_transformation_reshapes_records_keeps_indexes_and_fills_in_defaults() {
     assert!(client.say(transform).starts_with(':'));
     assert_eq!(client.strings("T.READ users 1"), [r#"{"id":1,"fullname":"Ada","age":36,"email":"-"}"#]);
     assert_eq!(client.strings("T.INDEXREAD users age 36").len(), 2);
-    assert_eq!(client.say("T.TRANSFORM users ATTRS id,fullname,age INDEX fullname"), ":3\r\n");
+    assert_eq!(client.say("T.TRANSFORM users ATTRS id,fullname,age INDEX fullname DROP email"), ":3\r\n");
     error(&mut client, "T.INDEXREAD users age 36", "NOINDEX");
     assert_eq!(client.strings("T.INDEXREAD users fullname Ada"), [r#"{"id":1,"fullname":"Ada","age":36}"#]);
     for (command, word) in [

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
 
+use super::database_mark;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::directory::check_whole;
+use crate::directory::{check_whole, database_number};
 use crate::error::TableError;
 use crate::router::remote::{Alteration, Reply, Request};
 use crate::schema::{IndexSpec, Reshape, Schema};
@@ -86,6 +87,9 @@ impl Admin {
                     schema.alter().lock_epoch(*new).build()
                 };
                 self.change_settings(name, &Arc::default(), &change).await?;
+            }
+            Alteration::Protection(is_on) if database_number(name).is_some() => {
+                Box::pin(database_mark::set(self, name, *is_on)).await?;
             }
             Alteration::Protection(is_on) => {
                 self.change_setting(name, |schema| schema.protected(*is_on)).await?

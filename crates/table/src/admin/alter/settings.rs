@@ -10,8 +10,9 @@ use mnemon_store::{SchemaChange, SchemaJob, StoreError};
 
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::directory::{Located, Placeholder, StoredDefinition};
+use crate::directory::{Located, Placeholder, StoredDefinition, database_number};
 use crate::error::TableError;
+use crate::protection;
 use crate::router::remote::Alteration;
 use crate::schema::{AccessMode, Schema, SchemaBuilder, Storage};
 use crate::table_version::TableVersion;
@@ -32,6 +33,22 @@ pub enum Mark {
     },
 }
 
+/// A new value for one size limit of a table. `None` removes the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bound {
+    /// The maximum number of records.
+    Entries(Option<u64>),
+    /// The maximum number of bytes.
+    Bytes(Option<u64>),
+}
+
+fn with_bounds(schema: SchemaBuilder, bounds: &[Bound]) -> SchemaBuilder {
+    bounds.iter().fold(schema, |schema, bound| match *bound {
+        Bound::Entries(limit) => schema.max_entries(limit),
+        Bound::Bytes(limit) => schema.max_bytes(limit),
+    })
+}
+
 /// Makes a change here, or on a node that has a replica.
 fn alter<'f>(admin: &'f Admin, name: &'f str, alteration: Alteration) -> Boxed<'f, ()> {
     let own = alteration.clone();
@@ -43,7 +60,7 @@ impl Admin {
     /// Changes the time to live for future writes. Existing records keep their expiry.
     ///
     /// # Errors
-    /// `NoTable`; `BadSchema` for 0.
+    /// `NoTable`; `Protected`; `BadSchema` for 0.
     pub fn change_table_ttl<'f>(&'f self, name: &'f str, ttl_ms: Option<u64>) -> Boxed<'f, ()> {
         Box::pin(async move {
             let here = Box::pin(self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)));
@@ -62,22 +79,27 @@ impl Admin {
         })
     }
 
-    /// Replaces both bounds of a table; `None` means no limit. Excess rows are evicted in the background. O(n) if
+    /// Changes the given bounds of a table, and keeps any other. Excess rows are evicted in the background. O(n) if
     /// the table had no bounds.
     ///
     /// # Errors
-    /// `NoTable`; `BadSchema` for 0, and for a bound on a disk-only table.
-    pub fn change_table_bounds<'f>(
-        &'f self,
-        name: &'f str,
-        max_entries: Option<u64>,
-        max_bytes: Option<u64>,
-    ) -> Boxed<'f, ()> {
+    /// `NoTable`; `Protected`; `BadSchema` for 0, and for a bound on a disk-only table.
+    pub fn change_table_bounds<'f>(&'f self, name: &'f str, bounds: &'f [Bound]) -> Boxed<'f, ()> {
         Box::pin(async move {
-            let here = Box::pin(
-                self.change_setting(name, |schema| schema.max_entries(max_entries).max_bytes(max_bytes)),
-            );
-            self.alter_anywhere(name, Alteration::Bounds { max_entries, max_bytes }, here).await
+            if !self.is_altered_elsewhere(name) {
+                match Box::pin(self.change_setting(name, |schema| with_bounds(schema, bounds))).await {
+                    Err(TableError::NoCopy { .. }) => {}
+                    done => return done,
+                }
+            }
+            // The request has both limits.
+            let (current, _) = self.current_schema(&*self.directory.get(name)?).await?;
+            let wanted = with_bounds(current.alter(), bounds).build()?;
+            let (max_entries, max_bytes) = (wanted.max_entries(), wanted.max_bytes());
+            self.forward_alteration(name, Alteration::Bounds { max_entries, max_bytes })
+                .await?
+                .flag()
+                .map(drop)
         })
     }
 
@@ -103,6 +125,9 @@ impl Admin {
     /// `Conflict` if the lock epoch is not the expected one; `NoTable`; `NeedsUpgrade`.
     pub fn change_mark<'f>(&'f self, name: &'f str, mark: Mark) -> Boxed<'f, ()> {
         let (level, alteration) = match mark {
+            Mark::Protected(is_on) if database_number(name).is_some() => {
+                (FormatLevel::SAFE_DEFAULTS, Alteration::Protection(is_on))
+            }
             Mark::Protected(is_on) => (FormatLevel::PROTECTED_TABLES, Alteration::Protection(is_on)),
             Mark::LockEpoch { old, new } => (FormatLevel::EXPLICIT_LOCKS, Alteration::LockEpoch { old, new }),
         };
@@ -117,7 +142,11 @@ impl Admin {
         name: &str,
         change: impl Fn(SchemaBuilder) -> SchemaBuilder + Send + Sync,
     ) -> Result<(), TableError> {
-        self.change_settings(name, &Arc::default(), &|schema| change(schema.alter()).build()).await
+        let checked = |old: &Schema| {
+            let new = change(old.alter()).build()?;
+            protection::check_settings(old, &new).map(|()| new)
+        };
+        self.change_settings(name, &Arc::default(), &checked).await
     }
 
     /// Replaces a table's schema by one with other settings, and builds and drops indexes to match.

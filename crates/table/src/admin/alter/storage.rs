@@ -12,6 +12,7 @@ use crate::admin::{Admin, LayoutChange};
 use crate::boxed::Boxed;
 use crate::directory::definition;
 use crate::error::TableError;
+use crate::protection;
 use crate::schema::{Schema, Storage, durability_text};
 use crate::table::Table;
 
@@ -51,8 +52,8 @@ impl Admin {
     ///
     /// # Errors
     /// `Unsupported` without a data directory and for a local database; `BadSchema` if the new storage does not
-    /// support the table's size limits; `NoTable`, `Loading`, `DiscFull`, `Store`, `Cancelled`: nothing was
-    /// changed.
+    /// support the table's size limits; `NoTable`, `Protected`, `Loading`, `DiscFull`, `Store`, `Cancelled`:
+    /// nothing was changed.
     pub fn change_table_storage<'f>(
         &'f self,
         name: &'f str,
@@ -75,13 +76,15 @@ impl Admin {
                 };
                 let listed = admin.register_change(&table.name(), what);
                 let changing = admin.changing.lock().await;
-                if copies_rows(table.schema().storage(), storage) {
-                    let schema = table.schema().alter().storage(storage).durability(durability).build();
-                    let moved = match schema {
-                        Ok(schema) => migrate_locally(&admin, changing, schema, &listed).await,
-                        Err(refused) => Err(refused),
-                    };
-                    return listed.end(moved);
+                let old = Schema::clone(&table.schema());
+                let schema = old.alter().storage(storage).durability(durability).build();
+                let schema = match schema.and_then(|new| protection::check_settings(&old, &new).map(|()| new))
+                {
+                    Ok(schema) => schema,
+                    Err(refused) => return listed.end(Err(refused)),
+                };
+                if copies_rows(old.storage(), storage) {
+                    return listed.end(migrate_locally(&admin, changing, schema, &listed).await);
                 }
                 listed.begin()?;
                 listed.end(admin.change_storage(&table, storage, durability, listed.job()).await)

@@ -19,6 +19,7 @@ use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::local::view::{CurrentView, Span, View as _, Walk};
+use crate::protection;
 use crate::router::remote::Alteration;
 use crate::schema::{Reshape, Schema, Storage};
 use crate::table::Table;
@@ -63,7 +64,7 @@ impl Admin {
     /// # Errors
     /// The table is unchanged after these errors: `BadSchema` if the name, kind or limits differ; `BadRecord`
     /// if `change` returns an invalid record or alters a key; any error from `change`; `Aborted` if it
-    /// panics; `Cancelled`. Also `NoTable`, `Unsupported` for `db0`…`db15`, and `Transforming` if another
+    /// panics; `Protected` if an attribute is removed; `Cancelled`. Also `NoTable`, `Unsupported` for `db0`…`db15`, and `Transforming` if another
     /// schema change takes effect first.
     pub async fn transform_table<F>(&self, name: &str, schema: Schema, change: F) -> Result<u64, TableError>
     where
@@ -107,37 +108,11 @@ impl Admin {
         schema: Schema,
         change: RecordChange,
     ) -> Boxed<'_, u64> {
-        Box::pin(async move {
-            let schema = schema.with_keys_of(&source);
-            if self.directory().is_replicated_user_table(source.name()) {
-                check_fixed_settings(&source, &schema)?;
-                let mapping = row_mapping(schema.clone(), change);
-                return Box::pin(self.transform_replicated(source, schema, mapping)).await;
-            }
-            let table = self.directory().user_table(source.name())?;
-            table.check_schema_is(&source)?;
-            if table.schema().storage() == Storage::Disc {
-                // Fail early if there is no data directory.
-                self.storage_controller(&table)?;
-            }
-            check_fixed_settings(&source, &schema)?;
-            let admin = self.shared();
-            let transformation = tokio::spawn(async move {
-                let listed = admin.register_change(&table.name(), "transform".to_owned());
-                let changing = admin.changing.lock().await;
-                listed.check_cancelled()?;
-                // Another change may have taken effect while this one waited for the lock.
-                table.check_exists()?;
-                table.check_schema_is(&source)?;
-                if table.schema().storage() == Storage::DiscOnly {
-                    let mapping = row_mapping(schema.clone(), change);
-                    return listed.end(admin.transform_on_disc(changing, schema, mapping, &listed).await);
-                }
-                listed.begin()?;
-                listed.end(admin.transform(&table, schema, change, listed.job()).await)
-            });
-            transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
-        })
+        // The function is opaque, so only the names show that an attribute is discarded.
+        match protection::check_transformation(&source, &schema, |_, name| schema.place_of(name).is_some()) {
+            Ok(()) => transform_anywhere(self, source, schema, change),
+            Err(refused) => Box::pin(std::future::ready(Err(refused))),
+        }
     }
 
     async fn transform(
@@ -265,6 +240,41 @@ impl Admin {
     }
 }
 
+/// Transforms a local or replicated table.
+fn transform_anywhere(admin: &Admin, source: Schema, schema: Schema, change: RecordChange) -> Boxed<'_, u64> {
+    Box::pin(async move {
+        let schema = schema.with_keys_of(&source);
+        if admin.directory().is_replicated_user_table(source.name()) {
+            check_fixed_settings(&source, &schema)?;
+            let mapping = row_mapping(schema.clone(), change);
+            return Box::pin(admin.transform_replicated(source, schema, mapping)).await;
+        }
+        let table = admin.directory().user_table(source.name())?;
+        table.check_schema_is(&source)?;
+        if table.schema().storage() == Storage::Disc {
+            // Fail early if there is no data directory.
+            admin.storage_controller(&table)?;
+        }
+        check_fixed_settings(&source, &schema)?;
+        let admin = admin.shared();
+        let transformation = tokio::spawn(async move {
+            let listed = admin.register_change(&table.name(), "transform".to_owned());
+            let changing = admin.changing.lock().await;
+            listed.check_cancelled()?;
+            // Another change may have taken effect while this one waited for the lock.
+            table.check_exists()?;
+            table.check_schema_is(&source)?;
+            if table.schema().storage() == Storage::DiscOnly {
+                let mapping = row_mapping(schema.clone(), change);
+                return listed.end(admin.transform_on_disc(changing, schema, mapping, &listed).await);
+            }
+            listed.begin()?;
+            listed.end(admin.transform(&table, schema, change, listed.job()).await)
+        });
+        transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    })
+}
+
 /// Checks that a transformation keeps the table's name, kind, limits and storage.
 ///
 /// # Errors
@@ -333,6 +343,7 @@ impl Admin {
     pub fn reshape_table(&self, source: Schema, schema: Schema, reshape: Reshape) -> Boxed<'_, u64> {
         Box::pin(async move {
             let schema = schema.with_keys_of(&source);
+            protection::check_transformation(&source, &schema, |place, _| reshape.keeps(place))?;
             if source.is_eventual() && self.directory().is_replicated_user_table(source.name()) {
                 check_fixed_settings(&source, &schema)?;
                 let defaults = reshape
@@ -350,7 +361,8 @@ impl Admin {
                 return self.reshape_replicated(source, schema, Some(reshape)).await;
             }
             if !self.is_altered_elsewhere(source.name()) {
-                return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
+                let change = one_by_one(move |record| reshape.apply(record));
+                return transform_anywhere(self, source, schema, change).await;
             }
             let json = |schema: &Schema| {
                 serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))

@@ -47,6 +47,7 @@ impl Admin {
                 return Err(TableError::Unsupported { table, cause });
             }
             let schema = own.schema().alter().build()?.eventual()?;
+            crate::protection::check_settings(&own.schema(), &schema)?;
             let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
             let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
             let given_up = {

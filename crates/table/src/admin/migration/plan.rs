@@ -8,6 +8,7 @@ use crate::admin::Admin;
 use crate::directory::{StoredDefinition, database_number};
 use crate::error::TableError;
 use crate::local::LocalTable;
+use crate::protection;
 use crate::router::Destination;
 use crate::router::remote::{Reply, Request};
 use crate::schema::{Consistency, Placement, Schema, Storage};
@@ -109,6 +110,7 @@ impl LayoutChange {
                 "a database must use disc or ram storage, because its values are changed in memory",
             );
         }
+        protection::check_settings(before, &after)?;
         Ok(Some(after))
     }
 }
@@ -159,6 +161,7 @@ impl Admin {
                 schema = layout
                     .schema(&name, Placement::Count(layout.copies))
                     .partitioned(layout.count)
+                    .protected(schema.is_protected())
                     .build()?;
             }
             return Ok((schema, version));

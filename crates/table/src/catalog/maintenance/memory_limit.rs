@@ -55,7 +55,8 @@ impl Maintenance {
     #[must_use]
     pub fn unevictable_bytes(&self) -> u64 {
         let Some((_, victims)) = *self.memory_limit.wanted.lock() else { return self.used_bytes() };
-        let databases = BTreeSet::from_iter(self.databases().flatten().map(|table| table.id()));
+        let evictable = self.databases().filter(|replicas| !is_protected(replicas));
+        let databases = BTreeSet::from_iter(evictable.flatten().map(|table| table.id()));
         self.bytes_with(|table| match databases.contains(&table.id()) {
             true => table.copy().recent_unevictable_memory(victims),
             false => table.copy().recent_memory(),
@@ -130,6 +131,11 @@ impl Maintenance {
     }
 }
 
+/// Whether these are the replicas of a protected database.
+fn is_protected(replicas: &[LocalRef<'static>]) -> bool {
+    replicas.first().is_some_and(|table| crate::protection::is_protected(table))
+}
+
 /// Enables eviction ranking in a database's replicas. Returns the replicas that allow eviction.
 fn rank(mut replicas: Vec<LocalRef<'static>>, victims: Victims) -> Vec<LocalRef<'static>> {
     // A node does not know the use of rows that it has loaded. Those of the largest database go first, which gives the
@@ -138,9 +144,10 @@ fn rank(mut replicas: Vec<LocalRef<'static>>, victims: Victims) -> Vec<LocalRef<
         table.copy().recent_memory().saturating_sub(table.copy().recent_unevictable_memory(victims))
     };
     let age = (replicas.iter().map(evictable).sum::<usize>() / BYTES_PER_AGE).min(MAX_AGE) as u32;
+    let is_protected = is_protected(&replicas);
     replicas.retain(|table| {
         // Victims that stay would keep all others from being chosen.
-        let victims = Evictor::can_evict_from(table).then_some(victims);
+        let victims = (Evictor::can_evict_from(table) && !is_protected).then_some(victims);
         table.store().set_victims(table.copy(), victims, age) && victims.is_some()
     });
     replicas

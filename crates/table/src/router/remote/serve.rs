@@ -130,7 +130,10 @@ impl LocalTable {
             Request::Write(write) => self.write_here(write, epoch).await,
             Request::TimeToLive(key) => self.time_to_live_here(key).await,
             Request::Expire { key, ttl_ms } => self.expire_here(key, *ttl_ms).await,
-            Request::Clear => self.clear_here().await.map(Reply::Count),
+            Request::Clear => {
+                self.check_unprotected()?;
+                self.clear_here().await.map(Reply::Count)
+            }
             Request::Commit(commit) => self.apply_commit(commit, epoch).await,
             Request::Alter(alteration) => {
                 Box::pin(self.catalog()?.admin().alter_here(&self.name(), alteration)).await

@@ -68,5 +68,7 @@ pub(super) fn change_storage(attempt: &Attempt<'_>) -> Result<(), Failure> {
 /// Rewrites all records with a new attribute.
 pub(super) fn transform(attempt: &Attempt<'_>) -> Result<(), Failure> {
     let table = attempt.choose(&["everywhere", "in_ram", "moved", "copied"]);
-    attempt.command(&format!("T.TRANSFORM {table} ATTRS key,val,added{}", attempt.number))
+    let earlier = describe(attempt, table)?.table.attributes.into_iter().nth(2);
+    let dropping = earlier.map(|attribute| format!(" DROP {}", attribute.name)).unwrap_or_default();
+    attempt.command(&format!("T.TRANSFORM {table} ATTRS key,val,added{}{dropping}", attempt.number))
 }
