@@ -195,7 +195,7 @@ fn parse_kept(term: &Term, schema: &Schema) -> Result<Vec<usize>, String> {
     places.ok_or_else(|| format!("{KEEP} must be an array of the names of attributes other than the key"))
 }
 
-/// Validates a record. One that keeps attributes need not fit the table's Rust type until it has their values.
+/// Validates a record. A partial record need not fit the table's Rust type until it is merged.
 fn admit(schema: &Schema, record: Record, kept: &[usize]) -> Result<Record, String> {
     let admitted = match kept.is_empty() || schema.kind() == Kind::Bag {
         true => schema.admit(record),

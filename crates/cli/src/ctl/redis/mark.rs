@@ -20,7 +20,7 @@ pub(super) struct Mark {
 impl Mark {
     /// # Errors
     /// `Refused` if an earlier import from this source has left its mark, and the node has keys. Importing again would
-    /// not correct those that the source has deleted since.
+    /// not remove the keys that the source has deleted since.
     pub(super) fn check(sink: &mut Sink, source: &str) -> Result<Self, CliError> {
         let allowed = |sign: char| if sign.is_ascii_alphanumeric() || sign == '.' { sign } else { '-' };
         let source_name = String::from_iter(source.chars().take(SOURCE_CHARS).map(allowed));
