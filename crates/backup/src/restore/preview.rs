@@ -119,6 +119,10 @@ async fn plan_table(
     } else {
         None
     };
+    let nodes = catalog.router().member_names().len();
+    let lacks_nodes = matches!(schema.placement(), Placement::Count(copies) if usize::from(*copies) > nodes);
+    let shortfall = lacks_nodes.then(|| format!("copies until more nodes join: {nodes}"));
+    let note = note.into_iter().chain(shortfall).reduce(|note, more| format!("{note}; {more}"));
     Ok((PlannedTable { current_rows, creates, layout, note, ..planned }, footprint))
 }
 

@@ -8,15 +8,16 @@ use mnemon_http::api::BackupList;
 use redis::{Connection, Value};
 
 use crate::backup::{done, refused, start};
-use crate::cluster::{Cluster, ask};
+use crate::cluster::{Cluster, ask, refusal};
 use crate::data::place;
-use crate::process::{Running, wait_until};
+use crate::operator::get;
+use crate::process::{Running, binary, finished, wait_until};
 
 const ROWS: usize = 12;
 /// Each layout on five nodes, and its copies on three. Table `tN` and database `dbN` have layout N.
 const LAYOUTS: [(&str, &str); 8] = [
     ("COPIES all", "all"),
-    ("COPIES 4", "3"),
+    ("COPIES 4", "4"),
     ("COPIES n2,n3", "n2,n3"),
     ("COPIES n4,n5 STORAGE ram", "2"),
     ("PARTITIONS 3 COPIES 2", "2"),
@@ -263,4 +264,45 @@ fn a_restore_places_a_database_that_an_interrupted_one_left_on_all_nodes() {
     assert_ne!(settings(&mut client, "db1")["copies"], before["copies"]);
     done(node, &["ctl", "restore", "placed"]);
     assert_eq!(settings(&mut client, "db1")["copies"], before["copies"]);
+}
+
+#[test]
+fn tables_that_are_restored_before_the_nodes_join_get_their_copies_back() {
+    let (old, directory) = (cluster("early-restore-old", 3, &[]), place("early-restore"));
+    let layouts = [
+        ("plain", "COPIES 3"),
+        ("named", "COPIES n1,n2,n3"),
+        ("split", "PARTITIONS 2 COPIES 3"),
+        ("db1", "COPIES 3"),
+    ];
+    layouts.iter().for_each(|(table, layout)| create(&mut old.client(0), table, layout));
+    std::fs::create_dir_all(&directory).expect("the directory can be created");
+    let file = directory.join("whole.backup").display().to_string();
+    done(old.node(0), &["ctl", "backup", "create", "whole"]);
+    done(old.node(0), &["ctl", "backup", "download", "whole", &file]);
+    drop(old);
+
+    let mut new = Cluster::found("early-restore-new", &[]);
+    let cause = refusal(&mut new.client(0), &["T.CREATE", "t", "COPIES", "3"]);
+    assert!(cause.contains("the cluster has 1"), "{cause}");
+    assert!(
+        done(new.node(0), &["ctl", "restore", "--file", &file]).contains("copies until more nodes join: 1")
+    );
+    new.join();
+    new.join();
+    wait_until(|| {
+        finished(binary().args(["check", "quorum", "--connect", &new.node(1).http()])).status.success()
+    });
+    wait_until(|| {
+        let tables: serde_json::Value =
+            serde_json::from_str(&get(new.node(1), "/api/v1/cluster/tables")).expect("JSON");
+        let is_everywhere = |name: &str| {
+            let mut all = tables["tables"].as_array().into_iter().flatten();
+            all.any(|table| {
+                table["name"] == name && table["nodes"].as_array().is_some_and(|nodes| nodes.len() == 3)
+            })
+        };
+        layouts.iter().all(|(table, _)| is_everywhere(table))
+    });
+    layouts.iter().for_each(|(table, _)| assert_eq!(rows(new.node(2), table).len(), ROWS));
 }

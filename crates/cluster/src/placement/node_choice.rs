@@ -9,7 +9,8 @@ use mnemon_table::schema::{Placement, Storage};
 /// The replica count that means one replica on every node, including nodes that join later.
 pub(super) const ALL_NODES: u16 = u16::MAX;
 
-/// Chooses the nodes for a table, founder first. `placed` holds the existing groups with the same storage.
+/// Chooses the nodes for a table, founder first. `placed` holds the existing groups with the same storage. If the
+/// cluster has fewer nodes than copies, all are chosen, and the group grows as nodes join.
 ///
 /// # Errors
 /// `BadSchema` when the cluster lacks the requested nodes.
@@ -41,13 +42,6 @@ pub(crate) fn chosen(
             // Tables with the same replica count share a group, so that a transaction on them is one log entry.
             if let Some(known) = with_copies(*count) {
                 return Ok((known.nodes.clone(), Some(*count)));
-            }
-            if usize::from(*count) > members.len() {
-                let has = members.len();
-                return Err(TableError::BadSchema(format!(
-                    "{count} copies require one node each, but the cluster has {has}: {}",
-                    names()
-                )));
             }
             let load = |node: u128| placed.values().filter(|placed| placed.nodes.contains(&node)).count();
             let mut nodes: Vec<u128> = members.iter().map(|member| member.node).collect();
@@ -108,8 +102,8 @@ mod tests {
         assert_eq!(choose("3", &placed, 10), Ok((vec![10, 40, 30], Some(3))), "those that have few first");
         assert_eq!(choose("n4,n2", &placed, 10), Ok((vec![40, 20], None)));
         assert_eq!(choose("all", &placed, 30), Ok((vec![30, 10, 40, 20], Some(ALL_NODES))));
+        assert_eq!(choose("5", &placed, 10), Ok((vec![10, 40, 30, 20], Some(5))));
         let refused = |placement| choose(placement, &placed, 10).unwrap_err().to_string();
-        assert!(refused("5").contains("the cluster has 4"));
         assert!(refused("n4,n9").contains("no node \"n9\"; its nodes are n1, n2, n3, n4"));
     }
 

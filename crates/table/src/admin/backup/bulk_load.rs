@@ -91,7 +91,8 @@ impl Admin {
             {
                 drop(changing);
                 let name = schema.name().to_owned();
-                self.create_anywhere(schema).await?;
+                self.check_schema_supported(&schema).await?;
+                self.try_create(schema).await?;
                 return self.bulk_load_in_place(&name).await;
             }
             let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;

@@ -6,8 +6,8 @@ use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema};
 
 impl Admin {
-    /// Adapts a schema to the nodes that exist. The number of copies is kept if there are enough nodes. Outside a
-    /// cluster, the table becomes local.
+    /// Adapts a schema to the nodes that exist. The number of copies is kept even if there are too few nodes, so the
+    /// table gains copies as nodes join. Outside a cluster, the table becomes local.
     ///
     /// # Errors
     /// `BadSchema`.
@@ -23,14 +23,13 @@ impl Admin {
         let is_protected =
             schema.is_protected() && self.router.has_level(mnemon_control::FormatLevel::PROTECTED_TABLES);
         let fitted = fitted.protected(is_protected);
-        let copies = match (schema.placement(), schema.placement().named_nodes()) {
-            (Placement::Count(copies), _) => usize::from(*copies),
-            (_, Some(names)) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
-            _ if is_protected != schema.is_protected() => return fitted.build(),
-            _ => return Ok(schema.clone()),
-        };
-        let copies = u16::try_from(copies.min(nodes.len()).max(1)).unwrap_or(u16::MAX);
-        fitted.placement(Placement::Count(copies)).build()
+        match schema.placement().named_nodes() {
+            Some(names) if !names.iter().all(|name| nodes.contains(name)) => {
+                fitted.placement(Placement::Count(u16::try_from(names.len()).unwrap_or(u16::MAX))).build()
+            }
+            _ if is_protected != schema.is_protected() => fitted.build(),
+            _ => Ok(schema.clone()),
+        }
     }
 
     /// Whether a restore should give a database the layout of `schema`. A database always exists, so it counts as
@@ -76,7 +75,7 @@ impl Admin {
             if schema.partitions().is_none() && !self.directory().is_replicated(schema.name()) {
                 self.place_table(schema.name(), Placement::All).await?;
             }
-            self.change_layout(schema.name(), change).await
+            self.run_layout_job(schema.name(), &|| Ok(change.clone())).await
         })
     }
 }

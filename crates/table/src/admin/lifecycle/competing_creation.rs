@@ -9,6 +9,7 @@ use std::time::Duration;
 use mnemon_store::group::EVENTUAL_GROUP;
 use tokio::time::{Instant, sleep};
 
+use super::placing::check_enough_nodes;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -58,6 +59,7 @@ impl Admin {
             };
             if lacks_nodes {
                 allocator.await_founders().await?;
+                check_enough_nodes(self, &name, schema.placement()).await?;
             }
         }
         self.check_schema_supported(&schema).await?;

@@ -37,7 +37,7 @@ impl Admin {
     /// Creates a partitioned table.
     ///
     /// # Errors
-    /// `TableExists`, `Occupied`, `NoQuorum`; `BadSchema` for more copies than nodes.
+    /// `TableExists`, `Occupied`, `NoQuorum`; `BadSchema` for no copies.
     pub(super) async fn create_partitioned(&self, schema: Schema) -> Result<(), TableError> {
         let name = schema.name().to_owned();
         self.placements_of_partitions(&schema)?;
@@ -81,7 +81,7 @@ impl Admin {
     /// Chooses the initial nodes of each partition.
     ///
     /// # Errors
-    /// `BadSchema` for no copies, or more copies than nodes.
+    /// `BadSchema` for no copies.
     pub(in crate::admin) fn placements_of_partitions(
         &self,
         schema: &Schema,
@@ -90,22 +90,12 @@ impl Admin {
         let allocator = self.allocator(name)?;
         let nodes = allocator.all_nodes();
         let copies = if let Placement::Count(copies) = schema.placement() { *copies } else { 1 };
-        // A cluster may have shrunk below the number of copies that the table already has.
-        let is_kept =
-            self.directory().partitions_of(name).is_some_and(|of| of.partition_layout.copies == copies);
-        let copies =
-            if is_kept { copies.min(u16::try_from(nodes.len()).unwrap_or(u16::MAX)) } else { copies };
+        // The balancer adds the remaining copies when nodes join.
+        let copies = copies.min(u16::try_from(nodes.len()).unwrap_or(u16::MAX));
         if copies == 0 {
             return Err(TableError::BadSchema(format!(
                 "table {name:?}: each partition needs at least 1 copy"
             )));
-        }
-        if usize::from(copies) > nodes.len() {
-            let (has, nodes) = (nodes.len(), nodes.join(", "));
-            let cause = format!(
-                "table {name:?}: {copies} copies were requested, but the cluster has {has} nodes: {nodes}"
-            );
-            return Err(TableError::BadSchema(cause));
         }
         // Prefer nodes that are up. The others receive their share when they rejoin.
         let up = allocator.nodes_up();

@@ -100,3 +100,32 @@ impl Admin {
         }
     }
 }
+
+/// Refuses a request for more copies than the cluster has nodes, unless this table or a group already has that
+/// number. That is the case after nodes were removed, or after a restore into a smaller cluster.
+pub(in crate::admin) async fn check_enough_nodes(
+    admin: &Admin,
+    name: &str,
+    placement: &Placement,
+) -> Result<(), TableError> {
+    let (Placement::Count(copies), Some(allocator)) = (placement, admin.connected_allocator()) else {
+        return Ok(());
+    };
+    if usize::from(*copies) > allocator.all_nodes().len() {
+        // This node may not have seen the latest join yet.
+        admin.groups().main(name)?.read().await?;
+    }
+    let nodes = allocator.all_nodes();
+    let is_in_use = || {
+        let present = admin.directory.get(name).and_then(|table| table.with_layout(&table.schema()));
+        present.is_ok_and(|present| present.placement() == placement)
+            || allocator.groups_here().into_iter().any(|group| allocator.has_placement(group, placement))
+    };
+    if usize::from(*copies) <= nodes.len() || is_in_use() {
+        return Ok(());
+    }
+    let (has, nodes) = (nodes.len(), nodes.join(", "));
+    Err(TableError::BadSchema(format!(
+        "table {name:?}: {copies} copies require one node each, but the cluster has {has}: {nodes}"
+    )))
+}

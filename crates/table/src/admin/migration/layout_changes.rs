@@ -8,6 +8,7 @@ use super::copy_change::{CopyChange, common_storage};
 use super::plan::LayoutChange;
 use crate::admin::Admin;
 use crate::admin::jobs::{IfBusy, JobGoal};
+use crate::admin::lifecycle::placing::check_enough_nodes;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Storage};
@@ -27,6 +28,9 @@ impl Admin {
     /// local; `Transforming` if another job of the table is stalled; `NoTable`, `NoQuorum`, `Loading`, `Cancelled`.
     pub async fn change_layout(&self, name: &str, change: LayoutChange) -> Result<(), TableError> {
         self.directory().check_placeable(name)?;
+        if let Some(placement) = &change.placement {
+            check_enough_nodes(self, name, placement).await?;
+        }
         self.run_layout_job(name, &|| Ok(change.clone())).await
     }
 
@@ -87,7 +91,12 @@ impl Admin {
         })
     }
 
-    fn run_layout_job<'f>(&'f self, name: &'f str, change: ChangeFn<'f>) -> Boxed<'f, ()> {
+    /// Submits a change and waits for it. Accepts more copies than the cluster has nodes.
+    pub(in crate::admin) fn run_layout_job<'f>(
+        &'f self,
+        name: &'f str,
+        change: ChangeFn<'f>,
+    ) -> Boxed<'f, ()> {
         Box::pin(async move {
             loop {
                 self.await_earlier_job(name).await?;

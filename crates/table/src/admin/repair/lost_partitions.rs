@@ -52,20 +52,19 @@ impl Admin {
         })
     }
 
-    /// Recreates an unpartitioned database that has no replica, empty, with the same number of copies if possible.
+    /// Recreates an unpartitioned database that has no replica, empty, with the same number of copies.
     pub(in crate::admin) async fn reset_database(&self, name: &str) -> Result<(), TableError> {
         let before = self.directory.get(name)?.schema().clone();
-        let up = self.allocator(name)?.nodes_up().len();
         let copies = match before.placement() {
             Placement::Count(count) => usize::from(*count),
             Placement::Nodes(nodes) => nodes.len(),
             Placement::Mixed(replicas) => replicas.len(),
-            Placement::Local | Placement::All => up,
+            Placement::Local | Placement::All => self.allocator(name)?.nodes_up().len(),
         };
-        let copies = u16::try_from(copies.min(up).max(1)).unwrap_or(u16::MAX);
+        let copies = u16::try_from(copies.max(1)).unwrap_or(u16::MAX);
         let placement = Some(Placement::Count(copies));
-        self.change_layout(name, LayoutChange { placement, resets_lost: true, ..LayoutChange::default() })
-            .await
+        let change = LayoutChange { placement, resets_lost: true, ..LayoutChange::default() };
+        self.run_layout_job(name, &|| Ok(change.clone())).await
     }
 
     /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
