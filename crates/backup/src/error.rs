@@ -93,9 +93,8 @@ pub enum BackupError {
         cause: String,
         /// The tables that were restored.
         done: Vec<String>,
-        /// Whether the table may be partially restored. If not, it is unchanged. A partially restored table
-        /// rejects writes until it is restored again, unless it is remote, partitioned or eventual. A node with a
-        /// data directory restores a local table automatically at its next start.
+        /// Whether the table may be partially restored. If not, it is unchanged. A partially restored local
+        /// table rejects writes until it is restored again, which a node with a data directory does at its next start.
         sealed: bool,
     },
     /// A line of an import is invalid.

@@ -354,8 +354,7 @@ impl<R: Read> Run<'_, R> {
         }
         // Write a restore marker only for local tables. A replicated table cannot be restored at the next
         // start, and other nodes may have written to it by then.
-        let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
-        let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
+        let notes: &dyn RestoreJournal = if bulk_load.is_elsewhere() { &NoJournal } else { self.notes };
         notes.begin(self.reader.header().id, self.reader.label(), self.plan.mode_of(self.reader.label()))?;
         self.filling = if bulk_load.is_elsewhere() { Filling::ByCommits } else { Filling::UnderLock };
         bulk_load.select_partitions(self.partitions.get(table.name()).map_or(&[], Vec::as_slice)).await?;

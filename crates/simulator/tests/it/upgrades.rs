@@ -29,7 +29,7 @@ fn an_operation_of_the_next_level_is_refused_until_all_nodes_are_upgraded() {
         operations.map(|(at_ms, operation)| PlannedOperation { at_ms, via: 0, operation }).into();
     let report = runner().run(&scenario);
     assert!(report.violation.is_none(), "{:?}", report.violation);
-    assert_eq!((report.successes["transform"], report.successes["restore"]), ((1, 2), (2, 2)));
+    assert_eq!((report.successes["transform"], report.successes["restore"]), ((1, 2), (1, 2)));
     assert!(report.timeline.iter().any(|line| line.contains("have not announced: n1, n2, n3")));
 }
 

@@ -2,7 +2,7 @@
 //!
 //! There are two modes. *Aside*: a hidden table is filled, then takes its name and replaces any table of that
 //! name in a single log entry. Readers and crash recovery see either all old rows or all new rows. Handles of
-//! the old table become invalid, unless the table is only being moved. *In place*: writes are rejected while
+//! the old table become invalid, unless the table is only being moved. *In place*: a local table rejects writes while
 //! rows are replaced or merged, and readers may see a mix of old and new rows. Handles and subscriptions stay
 //! valid. If an in-place load is abandoned halfway, the table keeps rejecting writes because its contents are
 //! inconsistent.
@@ -63,8 +63,7 @@ enum LoadMode {
         /// The table's placeholder in the main group, if the table enters a data group.
         placeholder: Option<ReservedName>,
     },
-    /// The table is remote, partitioned or eventually consistent. Other writers are not blocked during the
-    /// load.
+    /// The table is replicated. Other writers are not blocked during the load.
     Elsewhere {
         /// The positions of the only partitions to load, in the layout of the table's first version.
         partitions: Option<Vec<usize>>,
@@ -179,7 +178,7 @@ impl Admin {
     }
 
     /// Starts loading into an existing table. Loaded rows are added, replacing rows with the same key. Until
-    /// the load finishes, writes fail with `Transforming`, unless the table is remote.
+    /// the load finishes, writes to a local table fail with `Transforming`.
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `DiscFull`, `Store`.
@@ -192,7 +191,8 @@ impl Admin {
                 // Another node may have changed the schema.
                 table.ask(Request::Schema).await?;
             }
-            if table.is_remote() || table.schema().is_eventual() {
+            // A replicated table is never locked, because its group would release the lock when this node restarts.
+            if table.is_remote() || table.is_shared() {
                 let way = LoadMode::Elsewhere { partitions: None };
                 return Ok(BulkLoad { admin: self, _changing: Some(changing), table, way, finished: true });
             }

@@ -42,7 +42,7 @@ impl Admin {
     /// Starts to restore an existing table. The caller must have validated the rows against `schema`.
     ///
     /// Returns `None` if the table must be restored with a [`BulkLoad`](crate::BulkLoad) instead: it is local or
-    /// eventual, rows that it should keep are lost, or the cluster's format level is too low.
+    /// eventual, or rows that it should keep are lost.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`, `NeedsUpgrade`; `Transforming` if another job is changing the table.
@@ -64,14 +64,6 @@ impl Admin {
             if consistency == Consistency::Eventual {
                 return Ok(None);
             }
-            if !table.is_remote() && self.is_locked_without_fence(&table) {
-                // An interrupted bulk load has left this lock. A new bulk load keeps it until the rows are complete.
-                if into != RestoreInto::NewTable {
-                    return Ok(None);
-                }
-                let unlocked = table.set_version(table.next_schema_version(), false).await;
-                unlocked.map_err(|refused| table.explain(refused).before_switch())?;
-            }
             let (batches, received) = mpsc::channel(1);
             let (backup, schema) = (Backup { batches: received, kind: schema.kind() }, schema.clone());
             let rewrite = match into {
@@ -87,10 +79,7 @@ impl Admin {
                     rows: NewRows::Restored(backup),
                 },
             };
-            match self.start_rewrite(rewrite).await {
-                Err(TableError::NeedsUpgrade { .. }) if into != RestoreInto::NewTable => Ok(None),
-                task => Ok(Some(RowReplacement { batches, task: task? })),
-            }
+            Ok(Some(RowReplacement { batches, task: self.start_rewrite(rewrite).await? }))
         })
     }
 }
