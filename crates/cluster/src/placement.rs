@@ -6,6 +6,7 @@ pub(crate) mod leaders;
 pub(crate) mod leavers;
 pub(crate) mod local_databases;
 pub(crate) mod node_choice;
+mod quorum;
 pub(crate) mod relief;
 pub(crate) mod removed_nodes;
 pub(crate) mod substitutes;

@@ -14,6 +14,7 @@ use mnemon_table::{ClusterView as _, GroupAllocator, GroupPlace, Placing, TableE
 use tokio::time::{Instant, sleep, timeout};
 
 use super::node_choice::{chosen, group_storage, replica_storage};
+use super::quorum;
 use crate::network::group_links::{GroupCopy, MAIN};
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::replicas::groups::GroupController;
@@ -302,27 +303,10 @@ impl GroupAllocator for ClusterTables {
         })
     }
 
-    fn check_redundant(&self, group: u32) -> Placing<()> {
-        let controller = self.controller.clone();
-        let Placed { mut nodes, storage, .. } = self.placed().remove(&group).unwrap_or_default();
-        nodes.retain(|node| storage.may_vote(*node));
-        Box::pin(async move {
-            if nodes.len() < 2 {
-                return Ok(());
-            }
-            for node in &nodes {
-                let state = controller.replica_state(NodeId(*node), group).await;
-                if state.is_some_and(|state| state.voters.len() > 1) {
-                    return Ok(());
-                }
-            }
-            let names = controller.copies.names_of(&nodes).join(", ");
-            let cause = format!(
-                "the table would have only one copy, because too few of its new nodes respond: {names}; start them, \
-                 or choose other nodes"
-            );
-            Err(StoreError::NoQuorum(cause).into())
-        })
+    fn await_quorum(&self, group: u32) -> Placing<()> {
+        let (controller, placed) =
+            (self.controller.clone(), self.placed().remove(&group).unwrap_or_default());
+        Box::pin(async move { Ok(quorum::await_writes(&controller, group, &placed.voting_nodes()).await?) })
     }
 
     fn job_log(&self) -> Option<Arc<dyn JobLog>> {

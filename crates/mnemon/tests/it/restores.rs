@@ -1,7 +1,10 @@
 //! Restoring a replicated table or database changes all its rows or none.
 
+use std::io::{self, Read};
+
 use mnemon::backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, Source, restore, write_backup};
 use mnemon::{AccessMode, Consistency, Event, Node, NodeBuilder, Placement};
+use tokio::runtime::Handle;
 
 use crate::cluster::{cluster, cluster_with, start_member, stop};
 use crate::remote::on;
@@ -131,5 +134,45 @@ async fn a_cut_keeps_the_rows_of_an_idle_table_that_moves_before_it_is_read() {
     catalog.admin().place_table("moved", on(&["n1"])).await.unwrap();
     catalog.maintenance().close_snapshots();
     assert_eq!(cut.tables.remove(0).rows().next_page().await.unwrap().unwrap().len(), 1);
+    stop(nodes).await;
+}
+
+/// A file that calls a function when half of it has been read.
+struct Halfway<'f, F>(&'f [u8], &'f [u8], Option<F>);
+
+impl<F: FnOnce()> Read for Halfway<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if !self.0.is_empty() {
+            return self.0.read(buffer);
+        }
+        self.2.take().into_iter().for_each(|call| call());
+        self.1.read(buffer)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_or_a_move_does_not_finish_with_one_of_two_copies() {
+    let mut nodes = cluster("restore_one_copy", 3).await;
+    let (third, node) = (nodes.remove(2), &nodes[0]);
+    let table = node.create_table::<(u8, String)>("t").copies(on(&["n1", "n3"])).await.unwrap();
+    // Each row fills a block of the file, so the restore is writing rows by the middle of it.
+    for key in 0..12 {
+        table.write(&(key, "x".repeat(130 << 10))).await.unwrap();
+    }
+    let (file, plan) = (back_up(node, "t").await, RestorePlan::only(["t"], Mode::Clear));
+    table.write(&(0, "new".to_owned())).await.unwrap();
+    let shut_down = || tokio::task::block_in_place(|| Handle::current().block_on(third.shutdown()));
+    let ((first, second), mut calls) = (file.split_at(file.len() / 2), [None, Some(shut_down)].into_iter());
+    let open = || BackupReader::open("b", Halfway(first, second, calls.next().unwrap()));
+    let refused = restore(node.catalog(), open, &plan, &Progress::default()).await.unwrap_err();
+    assert_eq!(refused.word(), "NOQUORUM", "{refused}");
+    assert_eq!(table.read(&0).await.unwrap(), Some((0, "new".to_owned())));
+
+    // Its group has a second table, so the rows must be copied.
+    for name in ["moved", "stays"] {
+        node.create_table::<(u8, u8)>(name).copies(on(&["n1"])).await.unwrap();
+    }
+    let refused = node.place_table("moved", on(&["n1", "n3"])).await.unwrap_err();
+    assert!(refused.to_string().contains("fewer than 2 copies"), "{refused}");
     stop(nodes).await;
 }

@@ -29,8 +29,10 @@ pub trait GroupAllocator: ClusterView {
     /// them can be reached.
     fn await_rows(&self, group: u32) -> Placing<()>;
 
-    /// Fails with `NoQuorum` if a group should have several voters, but has formed with only one.
-    fn check_redundant(&self, group: u32) -> Placing<()>;
+    /// Waits until a quorum of the nodes that are assigned to a group has all writes that were acknowledged before
+    /// the call. Fails with `NoQuorum` if too few of them respond.
+    fn await_quorum(&self, group: u32) -> Placing<()>;
+
     /// This node's replica of the main group, while it is running.
     fn job_log(&self) -> Option<Arc<dyn JobLog>>;
 }

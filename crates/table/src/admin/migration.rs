@@ -5,7 +5,7 @@
 //! 2. *Catch up:* the rows that have changed meanwhile are copied again, until few remain.
 //! 3. *Fence:* the source rejects writes, which wait in the router, and the last changes are copied. If that takes
 //!    too long, the fence is lifted and the migration catches up again.
-//! 4. *Switch:* one log entry replaces the source with the target.
+//! 4. *Switch:* once a quorum of the target's nodes has the rows, one log entry replaces the source with the target.
 //!
 //! The source is unchanged until the switch, so an interrupted migration needs no rollback. `cleanup.rs` lifts its
 //! fences and deletes whichever rows are no longer needed.
@@ -24,7 +24,7 @@ mod rewriting;
 mod staging;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,12 +92,8 @@ struct Round {
 impl<'m> Migration<'m> {
     /// Runs the steps before the switch. Also returns the number of records in the first round.
     async fn fill(&self, mut copying: Copying<'m>) -> Result<(Copying<'m>, u64), TableError> {
-        if self.before.placement().has_several_copies() {
-            // A group forms without the nodes that are down. After the switch, one crash could then lose all rows.
-            for group in copying.target.groups(self.admin) {
-                self.admin.allocator(self.before.name())?.check_redundant(group).await?;
-            }
-        }
+        // Fail before the rows are copied, if possible.
+        self.await_quorum(copying.target.groups(self.admin)).await?;
         let mut restarts = 0;
         loop {
             match self.copy(&mut copying).await {
@@ -111,6 +107,16 @@ impl<'m> Migration<'m> {
                 self.fence(&mut copying, FencePurpose::Move).await?;
             }
         }
+    }
+
+    /// Waits until a quorum of each group's nodes has the rows written so far. The switch deletes the old rows, so
+    /// one crash could otherwise lose the table.
+    async fn await_quorum(&self, groups: BTreeSet<u32>) -> Result<(), TableError> {
+        let mut waits = Vec::new();
+        for group in groups {
+            waits.push(self.admin.allocator(self.before.name())?.await_quorum(group));
+        }
+        try_join_all(waits).await.map(drop)
     }
 
     async fn switch(&self, Copying { mut target, fenced, .. }: Copying<'m>) -> Result<(), TableError> {
@@ -141,7 +147,8 @@ impl<'m> Migration<'m> {
             self.catch_up(&mut streams, copying, rows).await?;
             self.progress.enter("switching", 0);
             if self.fenced_round(&mut streams, copying).await? {
-                return copying.write_deferred(self.source).await.map(|()| records);
+                copying.write_deferred(self.source).await?;
+                return self.await_quorum(copying.target.groups(self.admin)).await.map(|()| records);
             }
             tokio::time::sleep(PAUSE_BETWEEN_FENCES).await;
         }

@@ -38,16 +38,6 @@ impl Placement {
         }
     }
 
-    pub(crate) fn has_several_copies(&self) -> bool {
-        match self {
-            Self::Local => false,
-            Self::All => true,
-            Self::Count(count) => *count > 1,
-            Self::Nodes(names) => names.len() > 1,
-            Self::Mixed(replicas) => replicas.len() > 1,
-        }
-    }
-
     /// The nodes that have their own storage.
     pub(crate) fn storages(&self) -> &[(String, Storage)] {
         if let Self::Mixed(replicas) = self { replicas } else { &[] }

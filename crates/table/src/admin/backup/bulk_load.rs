@@ -352,6 +352,11 @@ impl<'c> BulkLoad<'c> {
     /// writes. After `OutcomeUnknown`, the load may have completed.
     pub fn finish(mut self) -> Boxed<'c, Arc<Table>> {
         Box::pin(async move {
+            if let LoadMode::Reserved { .. } = self.way
+                && let Some(group) = self.admin.router.group_of_id(self.table.id())
+            {
+                self.admin.allocator(&self.table.name())?.await_quorum(group).await?;
+            }
             // This step of a bulk load cannot be cancelled.
             self.complete(&Arc::default()).await?;
             if let LoadMode::Aside { moves: true, .. } = self.way {

@@ -213,7 +213,12 @@ impl<'m> Migration<'m> {
             NewRows::Merged(backup) => (self.fill(Copying::new(target, None)).await?, backup),
             NewRows::Restored(backup) => ((Copying::new(target, None), 0), backup),
         };
+        let mut groups = copying.target.groups(self.admin);
+        // Staged rows are in the table's own group.
+        groups.extend(self.admin.directory().group_of(self.before.name()).filter(|_| groups.is_empty()));
+        self.await_quorum(groups.clone()).await?;
         backup.load(self.source, &mut copying, self.progress).await?;
+        self.await_quorum(groups).await?;
         self.fence(&mut copying, FencePurpose::Discard).await?;
         self.check_schema().await.map(|()| (copying, records))
     }
