@@ -93,8 +93,6 @@ spec:
             - name: MNEMON_DEFAULT_COPIES
               value: all
             # One backup of the whole cluster per day, on the volume of one pod. Set MNEMON_BACKUP_URL to copy it to S3.
-            - name: MNEMON_BACKUP_SCOPE
-              value: cluster
             - name: MNEMON_BACKUP_EVERY
               value: "86400"
             - name: MNEMON_BACKUP_KEEP

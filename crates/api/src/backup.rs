@@ -1,7 +1,7 @@
 //! The types of the JSON API about backups, exports and imports.
 
-pub use mnemon_backup::BackupInfo as Backup;
-use mnemon_backup::{BackupReport, RestorePlan, Scope};
+pub use mnemon_backup::{BackupInfo as Backup, NewBackup};
+use mnemon_backup::{BackupReport, RestorePlan};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -33,19 +33,6 @@ pub struct BackupList {
     pub offsite_failure: Option<String>,
     /// The operation in progress.
     pub running: Option<String>,
-}
-
-/// `POST /api/v1/backups`. The response is a job.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct NewBackup {
-    /// The name. By default it is derived from the node name and the time.
-    pub name: Option<String>,
-    /// The tables to include. The default is all tables.
-    pub tables: Option<Vec<String>>,
-    /// The scope. The default is `node`.
-    #[serde(skip_serializing_if = "Scope::is_node")]
-    pub scope: Scope,
 }
 
 /// `POST /api/v1/backups/NAME/restore`. The response is a job.

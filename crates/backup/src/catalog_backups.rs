@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
-use mnemon_table::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
+use mnemon_table::{BackupHandler, BackupRefused, BackupTaken, BackupWanted, ServingPeer, TakingBackup};
 
+use crate::coverage::{NewBackup, Scope};
 use crate::error::BackupError;
 use crate::peers;
 use crate::service::Backups;
@@ -24,7 +25,9 @@ impl BackupHandler for CatalogBackups {
         Box::pin(async move { peers::serve(backups?, request).await })
     }
 
-    fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup {
+    fn take(&self, BackupWanted { name, tables, is_of_node, allows_partial }: BackupWanted) -> TakingBackup {
+        let scope = if is_of_node { Scope::Node } else { Scope::Cluster };
+        let wanted = NewBackup { name, tables, scope, allow_partial: allows_partial };
         let backups = self.0.upgrade();
         Box::pin(async move {
             let backups = backups.ok_or_else(|| BackupRefused {
@@ -33,9 +36,9 @@ impl BackupHandler for CatalogBackups {
             })?;
             let refused =
                 |cause: BackupError| BackupRefused { word: cause.word(), message: cause.to_string() };
-            let report = backups.create(name, tables).await.map_err(refused)?;
+            let report = backups.create_with(wanted).await.map_err(refused)?;
             let (tables, rows, bytes) = (report.tables, report.rows, report.bytes);
-            Ok(BackupTaken { name: report.name, tables, rows, bytes })
+            Ok(BackupTaken { name: report.name, tables, rows, bytes, left_out: report.left_out })
         })
     }
 }

@@ -4,16 +4,19 @@
 //! the next, so the files normally stay on one node. A node whose backup fails stands aside, and the next one tries.
 //! Nodes that cannot reach each other may both take a backup, which is harmless.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::coverage::{ALL_TABLES, Scope, label};
+use crate::coverage::{ALL_TABLES, Scope, label, node_of_label};
 use crate::listing::BackupInfo;
 use crate::names;
 use crate::peers::{OtherNode, Request, ask_all};
+use crate::restore::count_rows;
 use crate::schedule::Schedule;
 use crate::service::Backups;
 
@@ -98,10 +101,17 @@ impl Backups {
         let (duty, series) = (*self.duty.lock(), self.series(Scope::Cluster));
         let mut backups = self.describe().await.unwrap_or_default();
         backups.retain(|backup| backup.failure.is_none() && names::is_scheduled(&series, &backup.name));
-        // A partial backup is repeated once the nodes that it lacks are back.
+        // A partial backup is repeated once the nodes and tables that it lacks are back.
         let nodes = OtherNode::all(self.catalog()).await.unwrap_or_default();
+        let lacked = backups.iter().flat_map(|backup| &backup.missing);
+        let tables = BTreeSet::from_iter(lacked.filter(|label| node_of_label(label).is_none()).cloned());
+        let counts =
+            join_all(Vec::from_iter(tables.iter().map(|table| count_rows(self.catalog(), table)))).await;
         let is_back = |missing: &String| {
-            nodes.iter().any(|node| node.is_reachable() && label(Some(&node.name), ALL_TABLES) == *missing)
+            tables.iter().zip(&counts).any(|(table, rows)| table == missing && rows.is_some())
+                || nodes
+                    .iter()
+                    .any(|node| node.is_reachable() && label(Some(&node.name), ALL_TABLES) == *missing)
         };
         backups.retain(|backup| !backup.partial || !backup.missing.iter().all(is_back));
         let age_ms = |backup: &BackupInfo| self.catalog().now_ms().checked_sub(backup.created_ms);

@@ -18,14 +18,30 @@ pub(crate) const ALL_TABLES: &str = "*";
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
     /// The tables that one node can reach. This works without a quorum, but the tables may show different instants.
-    #[default]
     Node,
     /// All replicated tables, the strong ones at one instant, and the local tables of every reachable node.
+    #[default]
     Cluster,
 }
 
-/// The scope of a backup, and the tables that it lacks.
+/// A request for a backup. By default, that is a complete backup of the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct NewBackup {
+    /// The name. By default it is derived from the cluster or node, and the time.
+    pub name: Option<String>,
+    /// The tables to include. The default is all tables.
+    pub tables: Option<Vec<String>>,
+    /// The scope. The default is `cluster`. Outside a cluster, both scopes are the same.
+    pub scope: Scope,
+    /// Whether to leave out unavailable tables instead of failing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_partial: bool,
+}
+
+/// The scope of a backup, and the tables that it lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Coverage {
@@ -35,6 +51,13 @@ pub struct Coverage {
     /// The labels of the missing tables. `node/*` means all local tables of a node, and `*` any replicated table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
+}
+
+/// The coverage of a file whose header states none.
+impl Default for Coverage {
+    fn default() -> Self {
+        Self { scope: Scope::Node, missing: Vec::new() }
+    }
 }
 
 impl Scope {
@@ -65,6 +88,13 @@ impl FromStr for Scope {
 
 pub(crate) fn label(node: Option<&str>, table: &str) -> String {
     node.map_or_else(|| table.to_owned(), |node| format!("{node}/{table}"))
+}
+
+/// Lists missing tables for a message.
+pub(crate) fn missing_text(labels: &[String]) -> String {
+    let text =
+        |label: &String| if label == ALL_TABLES { "the replicated tables".to_owned() } else { label.clone() };
+    Vec::from_iter(labels.iter().map(text)).join(", ")
 }
 
 pub(crate) fn node_of_label(label: &str) -> Option<&str> {

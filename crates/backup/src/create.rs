@@ -144,10 +144,9 @@ pub(crate) fn write_snapshot<W: Write>(
 
 /// The labels of the tables that a cut lacks.
 pub(crate) fn missing_from(cut: &Cut) -> Vec<String> {
-    cut.missing
-        .iter()
-        .map(|(node, table)| label(Some(node), table.as_deref().unwrap_or(ALL_TABLES)))
-        .collect()
+    let local =
+        cut.missing.iter().map(|(node, table)| label(Some(node), table.as_deref().unwrap_or(ALL_TABLES)));
+    cut.unavailable.iter().cloned().chain(local).collect()
 }
 
 /// Writes a cluster backup, as taken by `node`. Blocks on `out`.

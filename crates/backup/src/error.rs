@@ -118,6 +118,12 @@ pub enum BackupError {
         /// The reason.
         cause: String,
     },
+    /// A backup would lack the tables with these labels, so it was not taken.
+    #[error(
+        "the backup would lack {}, because their nodes are down, slow or not ready; check `mnemon ctl alarms` and retry, or accept that with allow_partial (ctl: --allow-partial; T.BACKUP: ALLOWPARTIAL)",
+        crate::coverage::missing_text(.0)
+    )]
+    Partial(Vec<String>),
     /// A table operation failed.
     #[error(transparent)]
     Table(#[from] TableError),
@@ -164,6 +170,7 @@ impl BackupError {
             Self::NotInBackup { .. } | Self::Table(TableError::NoTable(_)) => "NOTABLE",
             Self::Misfit { .. } => "MISFIT",
             Self::Incomplete { .. } => "INCOMPLETE",
+            Self::Partial(_) => "PARTIAL",
             Self::Line { .. } => "BADRECORD",
             Self::Table(TableError::Protected(_)) => "PROTECTED",
             Self::Table(TableError::DiscFull(_)) => "DISCFULL",
@@ -186,7 +193,7 @@ impl BackupError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Busy(_) => true,
+            Self::Busy(_) | Self::Partial(_) => true,
             Self::Table(cause) => cause.is_retryable(),
             _ => false,
         }

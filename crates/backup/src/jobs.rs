@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::coverage::Scope;
+use crate::coverage::NewBackup;
 use crate::error::BackupError;
 use crate::restore::{Renaming, RestorePlan};
 use crate::service::Backups;
@@ -25,26 +25,14 @@ const RUNNING_MAX: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Task {
-    /// Takes a backup with [`Backups::create`].
-    Create {
-        /// The backup's name; `None` derives it from the node name and the time.
-        name: Option<String>,
-        /// The tables to back up, or `None` for all tables.
-        tables: Option<Vec<String>>,
-    },
+    /// Takes a backup with [`Backups::create_with`].
+    Create(NewBackup),
     /// Verifies the named backup with [`Backups::verify`].
     Verify(String),
     /// Restores the named backup with [`Backups::restore`].
     Restore(String, RestorePlan),
     /// Schedules a restore of the named backup with [`Backups::restore_at_next_start`].
     RestoreAtNextStart(String, RestorePlan),
-    /// Takes a cluster backup with [`Backups::create_in`].
-    CreateCluster {
-        /// The backup's name; `None` derives it from the cluster's ID and the time.
-        name: Option<String>,
-        /// The tables to back up, or `None` for all tables.
-        tables: Option<Vec<String>>,
-    },
     /// Describes a restore of the named backup with [`Backups::preview`].
     Preview(String, RestorePlan),
     /// Completes the upload of the named backup with [`Backups::finish_upload`].
@@ -167,10 +155,7 @@ impl Backups {
     /// # Errors
     /// `Busy` if too many jobs are running.
     pub fn start(self: &Arc<Self>, task: Task) -> Result<Job, BackupError> {
-        let has_progress = matches!(
-            task,
-            Task::Create { .. } | Task::CreateCluster { .. } | Task::Restore(..) | Task::RestoreAs(..)
-        );
+        let has_progress = matches!(task, Task::Create(_) | Task::Restore(..) | Task::RestoreAs(..));
         let job = self.jobs().begin(task.what(), has_progress.then(JobProgress::default))?;
         let (own, id) = (self.clone(), job.id);
         self.runtime().spawn(async move {
@@ -207,10 +192,7 @@ impl Backups {
 
     async fn perform(self: &Arc<Self>, task: Task) -> Result<Value, BackupError> {
         match task {
-            Task::Create { name, tables } => self.create(name, tables).await.map(as_json),
-            Task::CreateCluster { name, tables } => {
-                self.create_in(Scope::Cluster, name, tables).await.map(as_json)
-            }
+            Task::Create(wanted) => self.create_with(wanted).await.map(as_json),
             Task::Preview(name, plan) => self.preview(&name, plan).await.map(as_json),
             Task::FinishUpload(name) => self.finish_upload(&name).await.map(as_json),
             Task::Verify(name) => self.verify(&name).await.map(as_json),
@@ -229,7 +211,7 @@ impl Task {
             Self::RestoreAs(backup, Renaming { table, name }) => {
                 format!("restore {table} of {backup} as {name}")
             }
-            Self::Create { name, .. } | Self::CreateCluster { name, .. } => {
+            Self::Create(NewBackup { name, .. }) => {
                 name.as_ref().map_or_else(|| "backup".to_owned(), |name| format!("backup {name}"))
             }
             Self::Preview(name, _) => format!("plan the restore of {name}"),

@@ -1,7 +1,7 @@
 //! Backups of a node or a cluster, and text export and import.
 //!
-//! A backup is one file with all or some tables as of one commit, whatever their storage. It is taken without
-//! blocking writers. It is compressed, and every byte is covered by a checksum. A backup can be verified,
+//! A backup is one file with all or some tables as of one instant, whatever their storage. It is taken while
+//! clients read and write. It is compressed, and every byte is covered by a checksum. A backup can be verified,
 //! listed, traversed and rewritten record by record, and restored in the modes of `mnesia:restore`.
 //! `docs/how-to/backup.md` is the operator's guide, and `docs/internals/formats.md` describes the file format.
 //!
@@ -53,7 +53,7 @@ mod uploads;
 mod writer;
 
 pub use backup_directory::{BackupDirectory, Draft, Listed, SUFFIX};
-pub use coverage::{Coverage, Scope, table_of_label};
+pub use coverage::{Coverage, NewBackup, Scope, table_of_label};
 pub use create::{Progress, Source, write_backup};
 pub use entry::Entry;
 pub use error::BackupError;

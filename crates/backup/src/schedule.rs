@@ -7,7 +7,7 @@ use mnemon_table::TableError;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::backup_directory::Listed;
-use crate::coverage::{Scope, node_of_label};
+use crate::coverage::{NewBackup, Scope, node_of_label};
 use crate::error::BackupError;
 use crate::listing::BackupInfo;
 use crate::names;
@@ -30,7 +30,7 @@ pub struct Schedule {
 }
 
 impl Backups {
-    /// Takes scheduled backups until the future is dropped. The first is due when this node's newest backup,
+    /// Takes scheduled node backups until the future is dropped. The first is due when this node's newest backup,
     /// here or in the object store, is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
     /// before the next scheduled time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
@@ -74,7 +74,7 @@ impl Backups {
         keep: usize,
     ) -> Result<(), BackupError> {
         let series = self.series(scope);
-        self.create_scheduled_in(scope).await?;
+        self.create_scheduled(scope).await?;
         let pruned = self.prune_series(series, keep).await;
         if let Ok(gone @ [_, ..]) = pruned.as_deref() {
             tracing::info!(count = gone.len(), "old scheduled backups were removed");
@@ -190,17 +190,13 @@ impl Backups {
         Some(newest_ms)
     }
 
-    /// Takes a scheduled backup of all tables. An incomplete one is named `…-partial` and counts as failed.
+    /// Takes a scheduled backup of all tables. An incomplete one is kept as `…-partial`, and counts as failed.
     ///
     /// # Errors
-    /// As [`Backups::create`].
-    pub async fn create_scheduled(self: &Arc<Self>) -> Result<BackupReport, BackupError> {
-        self.create_scheduled_in(Scope::Node).await
-    }
-
-    async fn create_scheduled_in(self: &Arc<Self>, scope: Scope) -> Result<BackupReport, BackupError> {
-        let name = names::scheduled(&self.series(scope), self.catalog().now_ms());
-        let taken = self.create_in(scope, Some(name), None).await;
+    /// As [`Backups::create`], without `Partial`.
+    pub async fn create_scheduled(self: &Arc<Self>, scope: Scope) -> Result<BackupReport, BackupError> {
+        let name = Some(names::scheduled(&self.series(scope), self.catalog().now_ms()));
+        let taken = self.create_with(NewBackup { name, tables: None, scope, allow_partial: true }).await;
         if let Err(cause @ BackupError::Busy(_)) = &taken {
             self.record_failure(&format!("a scheduled backup was skipped: {cause}"));
         }

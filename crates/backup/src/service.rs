@@ -271,7 +271,7 @@ mod tests {
         let _turn = backups.begin("restore", "a").unwrap();
         assert!(matches!(backups.create(None, None).await, Err(BackupError::Busy(_))));
         assert_eq!(backups.statistics().failed, 0);
-        assert!(matches!(backups.create_scheduled().await, Err(BackupError::Busy(_))));
+        assert!(matches!(backups.create_scheduled(crate::Scope::Node).await, Err(BackupError::Busy(_))));
         assert!(backups.statistics().failure.unwrap().contains("skipped"));
     }
 }

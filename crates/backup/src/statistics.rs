@@ -3,6 +3,8 @@
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::missing_text;
+
 /// A backup that was taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -24,21 +26,19 @@ pub struct BackupReport {
     pub created_ms: u64,
     /// How long it took.
     pub duration_ms: u64,
-    /// Tables that are missing from the backup because some of their rows were unreachable.
+    /// The tables that a partial backup lacks. `node/*` means all local tables of a node, and `*` any replicated table.
     #[serde(default)]
     pub left_out: Vec<String>,
 }
 
-/// The failure message for a scheduled or cluster backup that is missing tables. Its file is kept, but it counts as
-/// failed.
-pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
-    if left_out.is_empty() {
-        return format!(
-            "backup {name} may lack replicated tables, because this node has not caught up with the cluster"
-        );
+impl BackupReport {
+    /// Describes what a partial backup lacks. Its file is kept, but it counts as failed.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        let (name, tables) = (&self.name, missing_text(&self.left_out));
+        (!self.left_out.is_empty())
+            .then(|| format!("backup {name} lacks {tables}: these tables are unavailable"))
     }
-    let tables = left_out.join(", ");
-    format!("backup {name} lacks {tables}: some rows of these tables are unreachable")
 }
 
 /// Counters since startup.

@@ -28,7 +28,7 @@ pub(crate) struct BackupFlags {
     backup_keep_for: u64,
 
     /// Scope of scheduled backups: cluster for one backup of all nodes, or node for one backup per node.
-    #[arg(long, env = "MNEMON_BACKUP_SCOPE", value_name = "SCOPE", default_value = "node", value_parser = in_any_case::<Scope>)]
+    #[arg(long, env = "MNEMON_BACKUP_SCOPE", value_name = "SCOPE", default_value = "cluster", value_parser = in_any_case::<Scope>)]
     backup_scope: Scope,
 
     /// File with the keys of encrypted backups, one per line; the first encrypts.

@@ -33,7 +33,7 @@ const EXAMPLES: &[&str] = &[
     "ctl changes -o json",
     "ctl cancel users",
     "ctl clients -o json",
-    "ctl backup create before-upgrade --cluster",
+    "ctl backup create before-upgrade",
     "ctl backup create carts --tables carts,users",
     "ctl backup verify before-upgrade",
     "ctl backup verify --file /mnt/copy.backup",

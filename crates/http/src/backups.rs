@@ -63,14 +63,10 @@ pub(crate) async fn create(
     Extension(audited): Extension<AuditedAction>,
     body: Bytes,
 ) -> Response {
-    let wanted: api::NewBackup = match parsed(&body) {
-        Ok(wanted) => wanted,
-        Err(cause) => return bad_body(&cause),
-    };
-    let api::NewBackup { name, tables, scope } = wanted;
-    let task =
-        if scope.is_node() { Task::Create { name, tables } } else { Task::CreateCluster { name, tables } };
-    start(&shared, &caller, &audited, task).await
+    match parsed(&body) {
+        Ok(wanted) => start(&shared, &caller, &audited, Task::Create(wanted)).await,
+        Err(cause) => bad_body(&cause),
+    }
 }
 
 /// `POST /api/v1/backups/NAME/verify`

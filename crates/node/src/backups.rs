@@ -40,7 +40,7 @@ impl Default for BackupSettings {
             every: None,
             keep: KEEP,
             keep_for: Duration::ZERO,
-            scope: Scope::Node,
+            scope: Scope::default(),
             key_file: None,
             url: None,
         }
@@ -121,7 +121,7 @@ impl NodeBuilder {
     }
 
     /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
-    /// Default: [`Scope::Node`].
+    /// Default: [`Scope::Cluster`].
     #[must_use]
     pub fn backup_scope(mut self, scope: Scope) -> Self {
         self.backups.scope = scope;
@@ -197,8 +197,8 @@ impl NodeBackups {
                     let _ = disc.loaded().await;
                 }
                 match scope {
-                    Scope::Node => backups.run_schedule(schedule).await,
-                    Scope::Cluster => backups.run_cluster_schedule(schedule).await,
+                    Scope::Cluster if backups.is_in_cluster() => backups.run_cluster_schedule(schedule).await,
+                    _ => backups.run_schedule(schedule).await,
                 }
             })
         });
@@ -229,7 +229,7 @@ impl Node {
         self.own_backups().backups()
     }
 
-    /// Takes a point-in-time backup of the given tables, or of all tables, without blocking clients.
+    /// Backs up the given tables, or all tables, at one instant.
     ///
     /// # Errors
     /// As [`Backups::create`].

@@ -45,7 +45,7 @@ pub(crate) mod stream;
 mod string;
 mod subscription;
 mod table;
-mod table_backup;
+pub(crate) mod table_backup;
 mod table_changes;
 mod table_conflicts;
 mod table_join;

@@ -6,6 +6,19 @@ use std::sync::Arc;
 
 use crate::catalog::Catalog;
 
+/// A client's request for a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupWanted {
+    /// The name, or `None` to generate one.
+    pub name: Option<String>,
+    /// The tables, or `None` for all.
+    pub tables: Option<Vec<String>>,
+    /// Whether to take a node backup instead of a cluster backup.
+    pub is_of_node: bool,
+    /// Whether the backup may lack tables that are unavailable.
+    pub allows_partial: bool,
+}
+
 /// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupTaken {
@@ -17,6 +30,8 @@ pub struct BackupTaken {
     pub rows: u64,
     /// File size in bytes.
     pub bytes: u64,
+    /// The tables that a partial backup lacks.
+    pub left_out: Vec<String>,
 }
 
 /// A failed backup request.
@@ -36,8 +51,8 @@ pub type ServingPeer = Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>;
 
 /// Takes backups of a catalog's tables.
 pub trait BackupHandler: Send + Sync {
-    /// Starts a backup of the given tables, or of all tables. A name is generated if none is given.
-    fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup;
+    /// Starts a backup.
+    fn take(&self, wanted: BackupWanted) -> TakingBackup;
 
     /// Runs a request from the handler of another node.
     fn serve(&self, _request: &[u8]) -> ServingPeer {

@@ -44,7 +44,9 @@ pub use admin::{
     LayoutChange, Mark, MissingTable, Pages, RecordChange, RestoreInto, RowReplacement, StorageController,
     TableChange, TableSnapshot,
 };
-pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
+pub use backup_handler::{
+    BackupHandler, BackupRefused, BackupTaken, BackupWanted, ServingPeer, TakingBackup,
+};
 pub use batch::epoch_checks;
 pub use cancellation::CancelOnDrop;
 pub use catalog::{Catalog, Maintenance, TableDamage, TableLoading};

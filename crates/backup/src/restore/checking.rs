@@ -88,8 +88,7 @@ pub(crate) fn check_for_next_start<R: Read>(
     progress: &Progress,
 ) -> Result<[u8; 16], BackupError> {
     if reader.coverage().scope == Scope::Cluster {
-        let cause =
-            "a cluster backup cannot be restored at the next start; restore it while the nodes are running";
+        let cause = "a cluster backup cannot be restored at the next start; restore it while the nodes are running, or use a node backup";
         return Err(BackupError::Unsupported(cause.to_owned()));
     }
     check_local_tables(catalog, &reader.header().meta.tables, plan)?;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use mnemon_table::TableError;
+use mnemon_table::{Cut, TableError};
 
 use super::{Backups, OperationPermit, offload};
 use crate::backup_directory::{Draft, file_name};
-use crate::coverage::{ALL_TABLES, Scope};
+use crate::coverage::{ALL_TABLES, NewBackup, Scope};
 use crate::create::{Source, missing_from, open_snapshot, random_id, write_cut, write_snapshot};
 use crate::encryption::Encrypting;
 use crate::error::BackupError;
 use crate::names;
-use crate::statistics::{BackupReport, partial_cause};
+use crate::statistics::BackupReport;
 use crate::writer::Written;
 
 /// The contents of a backup that was written.
@@ -23,46 +23,41 @@ struct Contents {
 }
 
 impl Backups {
-    /// Takes a consistent online backup of the given tables, or of all tables, on a blocking thread. The default name is made of
-    /// the node name and the time.
+    /// Backs up the given tables, or all tables, on a blocking thread. In a cluster, all strong replicated tables show
+    /// one instant, and the local tables of all nodes are included. The default name is made of the cluster's ID or the
+    /// node's name, and the time.
     ///
     /// # Errors
-    /// `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is created in these cases.
+    /// `Partial` if a table is unavailable; `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is
+    /// created in these cases.
     pub async fn create(
         self: &Arc<Self>,
         name: Option<String>,
         tables: Option<Vec<String>>,
     ) -> Result<BackupReport, BackupError> {
-        self.create_in(Scope::Node, name, tables).await
+        self.create_with(NewBackup { name, tables, ..NewBackup::default() }).await
     }
 
-    /// Like [`create`](Self::create), with a choice of scope. Outside a cluster, both scopes are the same.
+    /// Like [`create`](Self::create), but can also take a node backup or a partial one.
     ///
     /// # Errors
-    /// Same as `create`. A cluster backup fails with `Table` unless it can include every replicated table.
-    pub async fn create_in(
-        self: &Arc<Self>,
-        scope: Scope,
-        name: Option<String>,
-        tables: Option<Vec<String>>,
-    ) -> Result<BackupReport, BackupError> {
+    /// Same as `create`.
+    pub async fn create_with(self: &Arc<Self>, mut wanted: NewBackup) -> Result<BackupReport, BackupError> {
         let began_ms = self.catalog.monotonic_ms();
-        let name = name.unwrap_or_else(|| names::default_name(&self.series(scope), self.catalog.now_ms()));
+        let name = wanted.name.take();
+        let name =
+            name.unwrap_or_else(|| names::default_name(&self.series(wanted.scope), self.catalog.now_ms()));
         let name = name.strip_suffix(crate::SUFFIX).map(str::to_owned).unwrap_or(name);
         let turn = self.begin("backup", &name)?;
-        let covers_all_tables = tables.is_none() && !self.catalog.directory().awaits_groups();
-        let taken =
-            offload(&self.runtime, async move || turn.take(scope, &name, tables.as_deref(), began_ms).await)
-                .await;
+        let covers_all_tables = wanted.tables.is_none();
+        let taken = offload(&self.runtime, async move || turn.take(&name, &wanted, began_ms).await).await;
         match &taken {
-            Ok(report)
-                if names::is_partial(&report.name)
-                    || scope == Scope::Cluster && !report.left_out.is_empty() =>
-            {
-                self.record_failure(&partial_cause(report))
+            Ok(report) if let Some(cause) = report.failure() => {
+                self.record_failure(&cause);
+                tracing::warn!(cause, "a partial backup was kept");
             }
             Ok(report) => {
-                self.recorder.taken(report, began_ms, covers_all_tables && report.left_out.is_empty());
+                self.recorder.taken(report, began_ms, covers_all_tables);
                 tracing::info!(
                     name = report.name,
                     tables = report.tables,
@@ -90,20 +85,20 @@ impl Backups {
         cluster.map_or_else(|| self.node.clone(), names::of_cluster)
     }
 
+    /// Whether this node is a member of a cluster, or is starting as one.
+    #[must_use]
+    pub fn is_in_cluster(&self) -> bool {
+        self.catalog.has_groups() || self.catalog.directory().awaits_groups()
+    }
+
     pub(crate) fn record_failure(&self, cause: &str) {
         self.recorder.failed(cause, self.catalog.monotonic_ms());
     }
 }
 
 impl OperationPermit {
-    async fn take(
-        &self,
-        scope: Scope,
-        name: &str,
-        tables: Option<&[String]>,
-        began_ms: u64,
-    ) -> Result<BackupReport, BackupError> {
-        let (owner, file) = (&self.owner, file_name(name)?);
+    async fn take(&self, name: &str, wanted: &NewBackup, began_ms: u64) -> Result<BackupReport, BackupError> {
+        let (owner, file, scope) = (&self.owner, file_name(name)?, wanted.scope);
         // Any node can restore a cluster backup by name, so the name must not be ambiguous.
         if scope == Scope::Cluster
             && owner.describe_on_other_nodes().await.iter().any(|backup| backup.name == name)
@@ -112,24 +107,15 @@ impl OperationPermit {
         }
         let out = Encrypting::new(owner.backup_directory()?.create(name)?, owner.options.key.as_ref());
         let mut out = out.map_err(BackupError::io("write", &file))?;
-        let is_in_cluster = owner.catalog.has_groups() || owner.catalog.directory().awaits_groups();
-        let Contents { written, mut missing, clock, created_ms } = match scope {
-            Scope::Cluster if is_in_cluster => self.write_cluster(tables, &file, &mut out).await?,
-            _ => self.write_node(tables, &file, &mut out).await?,
+        let Contents { written, missing, clock, created_ms } = match scope {
+            Scope::Cluster if owner.is_in_cluster() => self.write_cluster(wanted, &file, &mut out).await?,
+            _ => self.write_node(wanted, &file, &mut out).await?,
         };
         let mut draft = out.finish().map_err(BackupError::io("write", &file))?;
         let has_suffix = !missing.is_empty() && names::is_scheduled(&owner.series(scope), name);
         let name = format!("{name}{}", if has_suffix { names::PARTIAL } else { "" });
         draft.rename(&name);
         draft.keep()?;
-        missing.retain(|label| label != ALL_TABLES);
-        if !missing.is_empty() {
-            tracing::warn!(
-                name,
-                tables = missing.join(", "),
-                "the backup lacks tables that are unreachable; take another backup when their nodes are up"
-            );
-        }
         let Written { tables, rows, raw_bytes, bytes } = written;
         let duration_ms = owner.catalog.monotonic_ms().saturating_sub(began_ms);
         Ok(BackupReport {
@@ -147,16 +133,17 @@ impl OperationPermit {
 
     async fn write_node(
         &self,
-        tables: Option<&[String]>,
+        wanted: &NewBackup,
         file: &str,
         out: &mut Encrypting<Draft>,
     ) -> Result<Contents, BackupError> {
-        let catalog = &*self.owner.catalog;
+        let (catalog, tables) = (&*self.owner.catalog, wanted.tables.as_deref());
         let unknown =
             (tables.is_none() && catalog.directory().awaits_groups()).then(|| ALL_TABLES.to_owned());
         let moment = open_snapshot(catalog, tables).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let missing: Vec<String> = moment.unreachable().keys().cloned().chain(unknown).collect();
+        check_complete(wanted, &missing)?;
         let reachable = moment.tables().iter().map(|table| table.schema.name().to_owned());
         let reachable: Vec<String> = reachable.filter(|name| !missing.contains(name)).collect();
         let tables = (tables.or(Some(&reachable)), missing.clone());
@@ -166,26 +153,42 @@ impl OperationPermit {
 
     async fn write_cluster(
         &self,
-        tables: Option<&[String]>,
+        wanted: &NewBackup,
         file: &str,
         out: &mut Encrypting<Draft>,
     ) -> Result<Contents, BackupError> {
         let mut cut = tokio::select! {
-            cut = self.owner.catalog.admin().cut(&self.owner.node, tables) => cut?,
+            cut = Cut::partial(self.owner.catalog.admin(), &self.owner.node, wanted.tables.as_deref()) => cut?,
             cause = self.progress.stopped() => return Err(cause),
         };
-        if let Some(wanted) = tables {
-            if let Some(absent) =
-                wanted.iter().find(|name| cut.tables.iter().all(|table| table.schema.name() != *name))
-            {
+        if let Some(names) = &wanted.tables {
+            let is_replicated = |name: &String| {
+                cut.unavailable.contains(name)
+                    || cut.tables.iter().any(|table| table.node.is_none() && table.schema.name() == name)
+            };
+            let is_local = |name: &String| {
+                cut.missing.iter().any(|(_, table)| table.as_ref() == Some(name))
+                    || cut.tables.iter().any(|table| table.node.is_some() && table.schema.name() == name)
+            };
+            if let Some(absent) = names.iter().find(|name| !is_replicated(name) && !is_local(name)) {
                 return Err(TableError::NoTable(absent.clone()).into());
             }
-            if cut.tables.iter().all(|table| table.node.is_none()) {
+            // An unreachable node matters only if local tables were selected.
+            if !names.iter().any(is_local) {
                 cut.missing.clear();
             }
         }
         let (missing, created_ms) = (missing_from(&cut), cut.time_ms);
+        check_complete(wanted, &missing)?;
         let (_, written) = write_cut(cut, &self.owner.node, file, out, &self.progress).await?;
         Ok(Contents { written, missing, clock: 0, created_ms })
+    }
+}
+
+fn check_complete(wanted: &NewBackup, missing: &[String]) -> Result<(), BackupError> {
+    if missing.is_empty() || wanted.allow_partial {
+        Ok(())
+    } else {
+        Err(BackupError::Partial(missing.to_vec()))
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_backup::{
-    BackedTable, BackupHeader, BackupMeta, BackupPaths, BackupWriter, Backups, JobState, Mode, RestorePlan,
-    Schedule, Task,
+    BackedTable, BackupHeader, BackupMeta, BackupPaths, BackupWriter, Backups, JobState, Mode, NewBackup,
+    RestorePlan, Schedule, Scope, Task,
 };
 use mnemon_table::schema::{Kind, Placement, Schema};
 use mnemon_term::Term;
@@ -82,8 +82,13 @@ async fn only_a_complete_backup_of_all_tables_clears_a_failure_and_resets_the_ag
     backups.catalog().admin().create(people(Kind::Set)).await.unwrap();
     let state = || (backups.statistics().failure.is_some(), backups.newest_age_ms().is_some());
     backups.catalog().write_directory().expect_groups();
-    backups.create_scheduled().await.unwrap();
-    backups.create(Some("partial".to_owned()), None).await.unwrap();
+    backups.create_scheduled(Scope::Node).await.unwrap();
+    let of_node = NewBackup { name: Some("partial".to_owned()), scope: Scope::Node, ..NewBackup::default() };
+    assert_eq!(backups.create_with(of_node.clone()).await.unwrap_err().word(), "PARTIAL");
+    assert_eq!(
+        backups.create_with(NewBackup { allow_partial: true, ..of_node }).await.unwrap().left_out,
+        ["*"]
+    );
     assert_eq!(state(), (true, false));
     let restarted = service("n1", &directory);
     restarted.newest_ms().await.unwrap();

@@ -26,9 +26,15 @@ pub(super) enum BackupCommand {
     Create {
         /// The name of the backup [default: the node or cluster, and the time].
         name: Option<String>,
-        /// Backs up the whole cluster at one instant, with the local tables of all nodes. Needs a quorum.
+        /// Backs up the whole cluster at one instant, with the local tables of all nodes. This is the default.
         #[arg(long)]
         cluster: bool,
+        /// Backs up only what this node can reach. Needs no quorum, but the tables may show different instants.
+        #[arg(long, conflicts_with = "cluster")]
+        this_node: bool,
+        /// Leaves out unavailable tables instead of failing.
+        #[arg(long)]
+        allow_partial: bool,
         /// Only these tables.
         #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
         tables: Option<Vec<String>>,
@@ -84,9 +90,14 @@ pub(super) enum BackupCommand {
 /// `Unreachable`, `Refused`.
 pub(super) fn run(question: &BackupCommand) -> Result<(), CliError> {
     match question {
-        BackupCommand::Create { name, cluster, tables, options } => {
-            let scope = if *cluster { Scope::Cluster } else { Scope::Node };
-            let wanted = NewBackup { name: name.clone(), tables: tables.clone(), scope };
+        BackupCommand::Create { name, cluster: _, this_node, allow_partial, tables, options } => {
+            let scope = if *this_node { Scope::Node } else { Scope::Cluster };
+            let wanted = NewBackup {
+                name: name.clone(),
+                tables: tables.clone(),
+                scope,
+                allow_partial: *allow_partial,
+            };
             let report: BackupReport = done(&options.target, "/api/v1/backups", &wanted)?;
             show(options.output, &report, format_backup_report);
         }
@@ -183,11 +194,10 @@ fn format_backup_report(report: &BackupReport) -> String {
         ("rows", report.rows.to_string()),
         ("bytes", human_bytes(report.bytes)),
         ("before compression", human_bytes(report.raw_bytes)),
-        ("commit clock", report.clock.to_string()),
         ("took", format!("{} ms", report.duration_ms)),
     ];
     if !report.left_out.is_empty() {
-        pairs.push(("left out", format!("{}: unreachable", report.left_out.join(", "))));
+        pairs.push(("left out", format!("{}: unavailable", report.left_out.join(", "))));
     }
     format_fields(pairs)
 }

@@ -4,7 +4,7 @@
 const COMMANDS: &[&str] = &[
     "T.ACCESS table rw|ro",
     "T.ADDINDEX table attribute[+attribute...] [UNIQUE]",
-    "T.BACKUP [name [table ...]]",
+    "T.BACKUP [THISNODE] [ALLOWPARTIAL] [name [table ...]]",
     "T.BOUNDS table [MAXENTRIES n|none] [MAXBYTES n|none]",
     "T.CANCEL table",
     "T.CLEAR table",

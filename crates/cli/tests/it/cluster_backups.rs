@@ -107,7 +107,7 @@ fn back_up_under_load(cluster: &Cluster) -> u64 {
         });
         wait_until(|| rounds.load(SeqCst) > 0);
         let before = rounds.load(SeqCst);
-        done(cluster.node(2), &["ctl", "backup", "create", "whole", "--cluster"]);
+        done(cluster.node(2), &["ctl", "backup", "create", "whole"]);
         before
     })
 }
@@ -135,7 +135,7 @@ fn five_nodes_with_every_placement_are_restored_into_three_and_into_one() {
     });
     let (rounds, alone) = (back_up_under_load(&old), start(&directory.join("alone")));
     let file = directory.join("whole.backup").display().to_string();
-    refused(old.node(0), &["ctl", "backup", "create", "whole", "--cluster"], "EXISTS");
+    refused(old.node(0), &["ctl", "backup", "create", "whole"], "EXISTS");
     done(old.node(4), &["ctl", "backup", "download", "whole", &file]);
     drop(old);
 
@@ -191,7 +191,7 @@ pub(crate) fn list(node: &Running) -> Vec<BackupInfo> {
 #[test]
 #[ignore = "waits for failures: `just all` runs it"]
 fn one_node_takes_the_scheduled_backups_and_another_continues_without_it() {
-    let flags = ["--backup-scope", "cluster", "--backup-every", "2", "--backup-keep", "1"];
+    let flags = ["--backup-every", "2", "--backup-keep", "1"];
     let mut cluster = cluster("cluster-schedule", 3, &flags);
     create(&mut cluster.client(0), "orders", "COPIES all");
     let mut complete = BTreeSet::new();
@@ -225,15 +225,14 @@ fn a_cluster_backup_without_a_replicated_table_fails_and_raises_an_alarm() {
     let mut cluster = cluster("cluster-backup-fails", 3, &[]);
     create(&mut cluster.client(0), "orders", "COPIES n3");
     cluster.kill(2);
-    refused(
-        cluster.node(0),
-        &["ctl", "backup", "create", "--cluster"],
-        r#"NOQUORUM cannot capture table "orders""#,
-    );
+    refused(cluster.node(0), &["ctl", "backup", "create"], "PARTIAL the backup would lack orders, n3/*");
     assert_eq!(list(cluster.node(0)), []);
     wait_until(|| done(cluster.node(0), &["ctl", "alarms"]).contains("backup_failed"));
-    done(cluster.node(0), &["ctl", "backup", "create"]);
-    assert_eq!(list(cluster.node(0))[0].missing, ["orders"]);
+    done(cluster.node(0), &["ctl", "backup", "create", "a", "--allow-partial"]);
+    refused(cluster.node(0), &["ctl", "backup", "create", "b", "--this-node"], "PARTIAL");
+    done(cluster.node(0), &["ctl", "backup", "create", "b", "--this-node", "--allow-partial"]);
+    let missing = Vec::from_iter(list(cluster.node(0)).into_iter().map(|backup| backup.missing.join(" ")));
+    assert_eq!(missing, ["orders n3/*", "orders"]);
 }
 
 #[test]
@@ -305,4 +304,27 @@ fn tables_that_are_restored_before_the_nodes_join_get_their_copies_back() {
         layouts.iter().all(|(table, _)| is_everywhere(table))
     });
     layouts.iter().for_each(|(table, _)| assert_eq!(rows(new.node(2), table).len(), ROWS));
+}
+
+#[test]
+fn a_backup_covers_the_whole_cluster_unless_the_caller_asks_for_less() {
+    let mut cluster = cluster("backup-defaults", 3, &[]);
+    let mut client = cluster.client(0);
+    create(&mut client, "orders", "COPIES all");
+    done(cluster.node(0), &["ctl", "backup", "create", "a"]);
+    run::<Value>(&mut client, "T.BACKUP b");
+    cluster.kill(2);
+    refused(cluster.node(0), &["ctl", "backup", "create", "x"], "PARTIAL the backup would lack n3/*");
+    assert!(refusal(&mut client, &["T.BACKUP", "x"]).contains("would lack n3/*"));
+    run::<Value>(&mut client, "T.BACKUP c orders");
+    let reply: BTreeMap<String, Value> = run(&mut client, "T.BACKUP allowpartial d");
+    assert!(reply.contains_key("left_out"), "{reply:?}");
+    run::<Value>(&mut client, "T.BACKUP THISNODE e");
+    done(cluster.node(0), &["ctl", "backup", "create", "f", "--this-node"]);
+    let describe =
+        |of: BackupInfo| format!("{} {} {:?}", of.name, of.scope.expect("it was read"), of.missing);
+    assert_eq!(
+        Vec::from_iter(list(cluster.node(0)).into_iter().map(describe)),
+        ["a cluster []", "b cluster []", "c cluster []", r#"d cluster ["n3/*"]"#, "e node []", "f node []"]
+    );
 }

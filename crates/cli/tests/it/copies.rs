@@ -312,11 +312,11 @@ fn consecutive_replica_changes_work_through_different_nodes() {
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
     };
     let taken = output_of(&["ctl", "backup", "create", "all"]);
-    assert!(taken.contains("commit clock") && !taken.contains("left out"), "{taken}");
+    assert!(taken.contains("before compression") && !taken.contains("left out"), "{taken}");
     let exported = output_of(&["ctl", "export", "t0", "-"]);
     assert!(exported.contains(r#"{"id":1}"#), "{exported}");
     let taken = output_of(&["ctl", "backup", "create", "one", "--tables", "t0"]);
-    assert!(taken.contains("commit clock"), "{taken}");
+    assert!(taken.contains("before compression"), "{taken}");
     let shown = crate::operator::get(cluster.node(0), "/api/v1/tables/t0");
     let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
     assert_eq!((shown["rows"].as_u64(), shown["copies"].as_str()), (Some(1), Some("n3")), "{shown}");

@@ -17,7 +17,7 @@ fn backups(data: &Path) -> Vec<(String, bool)> {
 
 #[test]
 fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_one() {
-    let flags = ["--backup-every", "1", "--backup-keep", "1"];
+    let flags = ["--backup-scope", "node", "--backup-every", "1", "--backup-keep", "1"];
     let mut cluster = Cluster::found("partial-backups", &flags);
     cluster.join();
     cluster.join();

@@ -277,7 +277,8 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
     let size =
         |client: &mut Connection| ask::<Vec<String>>(client, &["T.MATCH", "carts", "{}"]).unwrap().len();
     for at in 0..2 {
-        ctl(&cluster, at, &["backup", "create", "all"]);
+        let name = format!("all{at}");
+        ctl(&cluster, at, &["backup", "create", &name]);
         assert_eq!(ctl(&cluster, at, &["export", "carts", "-"]).lines().count(), 100);
         assert_eq!(ctl(&cluster, at, &["export", "db1", "-"]).lines().count(), 101);
         ask::<()>(&mut keys, &["FLUSHDB"]).unwrap();
@@ -286,7 +287,7 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
         } else {
             ask::<()>(&mut keys, &["T.WRITE", "carts", r#"{"id":1000,"v":"b"}"#]).unwrap();
         }
-        let stdout = ctl(&cluster, at, &["restore", "all"]);
+        let stdout = ctl(&cluster, at, &["restore", &name]);
         assert!(stdout.contains("carts") && stdout.contains("db1"), "{stdout}");
         assert_eq!((ask::<usize>(&mut keys, &["DBSIZE"]).unwrap(), size(&mut keys)), (101, 100));
         assert_eq!(ask::<Vec<String>>(&mut keys, &["LRANGE", "list", "0", "-1"]).unwrap(), ["a", "b"]);

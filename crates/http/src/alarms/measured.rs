@@ -298,7 +298,7 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "backup_old",
             hours,
             text,
-            "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create --cluster.",
+            "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create.",
         );
     }
     readings.extend(
@@ -412,7 +412,7 @@ fn failed_backup(node: &dyn MonitoredNode) -> Option<Alarm> {
     Some(Alarm {
         name: "backup_failed".to_owned(),
         text: format!("the last backup failed: {cause}"),
-        cure: "Fix the cause, then run mnemon ctl backup create --cluster.".to_owned(),
+        cure: "Fix the cause, then run mnemon ctl backup create.".to_owned(),
         ..Alarm::default()
     })
 }

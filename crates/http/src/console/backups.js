@@ -19,12 +19,11 @@ async function follow(job, told) {
 /** How long a listing of the other nodes and the object store is reused. */
 const LISTING_MS = 30_000;
 
-/** Backs up the cluster before a restore. A partial backup counts as a failure. */
+/** Backs up the cluster before a restore. */
 async function backUpFirst(told) {
   const name = `before-restore-${new Date().toISOString().replaceAll(/[-:.]/g, "")}`;
   try {
-    const { left_out: leftOut } = await follow(await ask("backups", { name, scope: "cluster" }), told);
-    if (leftOut?.length) throw new Error(`it lacks ${leftOut.join(", ")}`);
+    await follow(await ask("backups", { name }), told);
   } catch (failed) {
     throw new Error(`Nothing was restored, because the backup before it failed: ${failed.message}`);
   }
@@ -73,8 +72,11 @@ export async function backups(place) {
     ], listing.backups, "There are no backups yet."));
   };
   const take = may("operator") && button("Take a backup", async () => {
-    if (!await confirmed("Take a backup? This node writes the tables of all nodes to its backup directory, which must have enough free space. Clients are still served during the backup.", "Take a backup")) return;
-    await follow(await ask("backups", { scope: "cluster" }), told);
+    const [partial, thisNode] = [el("input", { type: "checkbox" }), el("input", { type: "checkbox" })];
+    const choices = el("div", { class: "fields" }, el("p", {}, el("label", {}, partial, " Leave out unavailable tables instead of failing")),
+      el("p", {}, el("label", {}, thisNode, " Only what this node can reach; the tables may show different instants")));
+    if (!await confirmed("Take a backup? This node writes the tables of all nodes to its backup directory, which must have enough free space. Clients are still served during the backup.", "Take a backup", choices)) return;
+    await follow(await ask("backups", { scope: thisNode.checked ? "node" : "cluster", allow_partial: partial.checked }), told);
     await refresh();
   }, { class: "main" });
   const upload = may("admin") && fileButton("Upload a backup", async (file, report) => {

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_backup::{BackupError, BackupReport, Backups, Renaming, RestorePlan, Restored, Scope};
+use mnemon_backup::{BackupError, BackupReport, Backups, NewBackup, Renaming, RestorePlan, Restored};
 
 use super::Node;
 use crate::audit::audited;
 use crate::spans;
 
 impl Node {
-    /// Takes a consistent backup of the given tables, or of all tables, without blocking readers or writers.
-    /// The backup is a single file in the [`backup_dir`](super::NodeBuilder::backup_dir). The default name
-    /// consists of the node name and the time.
+    /// Backs up the given tables, or all tables, while clients read and write. The backup is a single file in this node's
+    /// [`backup_dir`](super::NodeBuilder::backup_dir). In a cluster, all strong replicated tables show the same instant,
+    /// and the local tables of all nodes are included. The call fails if any of these is unavailable.
     ///
     /// # Errors
     /// Same as [`Backups::create`].
@@ -45,15 +45,12 @@ impl Node {
         spans::slow("backup", None, self.backups().create(name.map(str::to_owned), tables)).await
     }
 
-    /// Backs up the whole cluster into one file on this node: every replicated table with its placement, and the
-    /// local tables of every reachable node. All strong replicated tables show the same instant. Outside a cluster,
-    /// this is the same as [`backup`](Self::backup).
+    /// Like [`backup`](Self::backup), but can also take a partial backup, or a node backup, which needs no quorum.
     ///
     /// # Errors
-    /// Same as [`Backups::create_in`].
-    pub async fn backup_cluster(&self, name: Option<&str>) -> Result<BackupReport, BackupError> {
-        spans::slow("backup", None, self.backups().create_in(Scope::Cluster, name.map(str::to_owned), None))
-            .await
+    /// Same as [`Backups::create_with`].
+    pub async fn backup_with(&self, wanted: NewBackup) -> Result<BackupReport, BackupError> {
+        spans::slow("backup", None, self.backups().create_with(wanted)).await
     }
 
     /// Restores a backup from the backup directory. The whole file is verified before anything changes.

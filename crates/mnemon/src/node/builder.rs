@@ -130,7 +130,7 @@ impl NodeBuilder {
     }
 
     /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
-    /// Default: [`Scope::Node`].
+    /// Default: [`Scope::Cluster`].
     pub fn backup_scope(self, scope: Scope) -> Self {
         Self(self.0.backup_scope(scope))
     }

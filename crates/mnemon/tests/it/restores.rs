@@ -2,7 +2,9 @@
 
 use std::io::{self, Read};
 
-use mnemon::backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, Source, restore, write_backup};
+use mnemon::backup::{
+    BackupError, BackupReader, Mode, NewBackup, Progress, RestorePlan, Source, restore, write_backup,
+};
 use mnemon::{AccessMode, Consistency, Event, Node, NodeBuilder, Placement};
 use tokio::runtime::Handle;
 
@@ -174,5 +176,18 @@ async fn a_restore_or_a_move_does_not_finish_with_one_of_two_copies() {
     }
     let refused = node.place_table("moved", on(&["n1", "n3"])).await.unwrap_err();
     assert!(refused.to_string().contains("fewer than 2 copies"), "{refused}");
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_the_tables_of_all_nodes_or_fails() {
+    let mut nodes = cluster("whole_backup", 3).await;
+    let notes = nodes[2].create_table::<(u8, u8)>("notes").copies(Placement::Local).await.unwrap();
+    notes.write(&(1, 0)).await.unwrap();
+    assert_eq!(nodes[0].backup(None, None).await.unwrap().rows, 1);
+    nodes.remove(2).shutdown().await;
+    assert!(matches!(nodes[0].backup(None, None).await, Err(BackupError::Partial(_))));
+    let partial = nodes[0].backup_with(NewBackup { allow_partial: true, ..NewBackup::default() }).await;
+    assert_eq!(partial.unwrap().left_out, ["n3/*"]);
     stop(nodes).await;
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_api::AuditEntry;
-use mnemon_backup::{BackupError, Backups, Scope};
+use mnemon_backup::{BackupError, BackupReport, Backups, NewBackup};
 use mnemon_http::{AlarmResponse, AlarmRule, no_cluster};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -52,7 +52,10 @@ fn run(monitor: &NodeMonitor, AlarmRule { alarm, response }: AlarmRule) -> impl 
     let (time_ms, what) = (monitor.catalog.now_ms(), format!("{response} because of {alarm}"));
     async move {
         let result = match (response, &cluster) {
-            (AlarmResponse::Backup, _) => back_up(&backups, time_ms).await.map_err(|cause| cause.to_string()),
+            (AlarmResponse::Backup, _) => match back_up(&backups, time_ms).await {
+                Ok(report) => report.failure().map_or(Ok(()), Err),
+                Err(cause) => Err(cause.to_string()),
+            },
             (_, None) => Err(no_cluster().message),
             (AlarmResponse::HandOver, Some(cluster)) => cluster.hand_over_leadership().await,
             (AlarmResponse::Rebalance, Some(cluster)) => cluster.check_can_shed(),
@@ -70,8 +73,10 @@ fn run(monitor: &NodeMonitor, AlarmRule { alarm, response }: AlarmRule) -> impl 
 }
 
 /// Takes a backup, and deletes older ones that alarms have triggered, so that a lasting alarm cannot fill the disk.
-async fn back_up(backups: &Arc<Backups>, time_ms: u64) -> Result<(), BackupError> {
-    backups.create_in(Scope::Cluster, Some(format!("{BACKUP_PREFIX}{time_ms}")), None).await?;
+/// A partial backup is kept, because the alarm may be about the tables that it lacks.
+async fn back_up(backups: &Arc<Backups>, time_ms: u64) -> Result<BackupReport, BackupError> {
+    let name = Some(format!("{BACKUP_PREFIX}{time_ms}"));
+    let report = backups.create_with(NewBackup { name, allow_partial: true, ..NewBackup::default() }).await?;
     let time_of =
         |name: &str| name.strip_prefix(BACKUP_PREFIX).filter(|time| time.len() == 13)?.parse::<u64>().ok();
     let own: BTreeMap<_, _> =
@@ -79,7 +84,7 @@ async fn back_up(backups: &Arc<Backups>, time_ms: u64) -> Result<(), BackupError
     for (_, name) in own.range(..=time_ms).rev().skip(BACKUPS_KEPT) {
         backups.remove(name).await?;
     }
-    Ok(())
+    Ok(report)
 }
 
 #[cfg(test)]

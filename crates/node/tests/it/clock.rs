@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_backup::Scope;
 use mnemon_node::Node;
 use mnemon_testkit::MachineClock;
 
@@ -100,11 +101,11 @@ async fn a_backup_with_a_future_timestamp_does_not_hide_newer_ones() {
     let age_ms = || node.backups().newest_age_ms();
     machine.set_offset_ms(DAY_MS);
     run(&node, &machine, 11_000);
-    let wrong = node.backups().create_scheduled().await.expect("a backup").name;
+    let wrong = node.backups().create_scheduled(Scope::Node).await.expect("a backup").name;
     machine.set_offset_ms(0);
     run(&node, &machine, 11_000);
     assert_eq!(age_ms(), Some(11_000));
-    let right = node.backups().create_scheduled().await.expect("a backup").name;
+    let right = node.backups().create_scheduled(Scope::Node).await.expect("a backup").name;
     assert_eq!(node.backups().prune(1).await.expect("a directory"), [wrong]);
     machine.pass(7_000);
     assert_eq!(age_ms(), Some(7_000));

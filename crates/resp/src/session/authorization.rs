@@ -10,7 +10,7 @@ use mnemon_table::DATABASES;
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::script::parse_script_call;
-use crate::command::{Command, Family, Found, Run, flag, joined_tables};
+use crate::command::{Command, Family, Found, Run, flag, joined_tables, table_backup};
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::{Session, table_of_channel};
@@ -114,7 +114,7 @@ impl Session {
         let reads = !writes || returns || !BLIND_WRITES.contains(&command.name);
         let allowed =
             |table: &[u8]| (!reads || self.user.may_read(table)) && (!writes || self.user.may_write(table));
-        let backs_up_all = command.name == "t.backup" && args.len() <= 2;
+        let backs_up_all = command.name == "t.backup" && table_backup::parse(args).tables.is_none();
         if backs_up_all && !self.user.may_read_all()
             || !self.touched(command, args).iter().all(|table| allowed(table.as_ref()))
         {
@@ -200,7 +200,10 @@ pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> V
         if matches!(command.name, "t.join" | "t.explain") {
             return joined_tables(args);
         }
-        if matches!(command.name, "t.backup" | "t.wait") {
+        if command.name == "t.backup" {
+            return table_backup::parse(args).tables.into_iter().flatten().map(String::into_bytes).collect();
+        }
+        if command.name == "t.wait" {
             return args.iter().skip(2).map(<[u8]>::to_vec).collect();
         }
         let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");

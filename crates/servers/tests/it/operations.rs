@@ -45,7 +45,7 @@ async fn redis_clients_the_console_and_backups_work_on_the_tables_of_servers() {
     redis("T.CLEAR journals_dead_letters").await;
     until("it is cleared", async || !program.has_alarm("dead_letters")).await;
 
-    node.backup_cluster(Some("before")).await.unwrap();
+    node.backup(Some("before"), None).await.unwrap();
     cluster.advance(Duration::from_hours(1));
     program.until_stored("a", &[1, 2, 3]).await;
     program.call("a", [Append(4)]).await.unwrap();

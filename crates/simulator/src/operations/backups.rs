@@ -56,7 +56,7 @@ pub(super) async fn back_up_under_load(cluster: &Rc<Cluster>, via: usize) -> Don
 /// Takes a cluster backup, and records its contents for the invariant.
 pub(crate) async fn back_up_cluster(cluster: &Cluster, via: usize) -> Done {
     let (name, began) = (format!("backup{}", cluster.history.new_value()), timeline::now());
-    job(cluster, via, "/api/v1/backups", &json!({"name": name, "scope": "cluster"})).await?;
+    job(cluster, via, "/api/v1/backups", &json!({"name": name, "allow_partial": true})).await?;
     cluster.history.backups.borrow_mut().extend(Backup::read(cluster, via, name, began));
     Ok(())
 }
@@ -69,7 +69,8 @@ pub(super) async fn back_up_and_restore(
 ) -> Done {
     let name = format!("backup{}", cluster.history.new_value());
     let (began, was_calm, faults) = (timeline::now(), cluster.calm.is_calm(), cluster.calm.faults());
-    job(cluster, via, "/api/v1/backups", &json!({"name": name, "tables": [table.name]})).await?;
+    job(cluster, via, "/api/v1/backups", &json!({"name": name, "scope": "node", "tables": [table.name]}))
+        .await?;
     let ended = timeline::now();
     // Without a quorum, a backup contains the state of the local replica, which can be arbitrarily old.
     let is_current = was_calm && cluster.calm.is_calm() && cluster.calm.faults() == faults;

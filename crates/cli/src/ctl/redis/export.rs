@@ -60,7 +60,7 @@ pub(in super::super) fn export_file(
 /// Takes a backup of the databases, and moves it from the node to the file `copy`.
 fn fetch_backup(target: &Target, scope: Scope, name: &str, copy: &Path) -> Result<(), CliError> {
     let tables = (0..DATABASES).map(|number| format!("db{number}")).collect();
-    let wanted = NewBackup { name: Some(name.to_owned()), tables: Some(tables), scope };
+    let wanted = NewBackup { name: Some(name.to_owned()), tables: Some(tables), scope, allow_partial: true };
     let report: BackupReport = done(target, "/api/v1/backups", &wanted).map_err(|cause| match cause {
         CliError::Refused(text) => CliError::Refused(format!("cannot take a backup to export: {text}")),
         other => other,
@@ -70,7 +70,7 @@ fn fetch_backup(target: &Target, scope: Scope, name: &str, copy: &Path) -> Resul
     } else {
         let missing = report.left_out.join(", ");
         Err(CliError::Refused(format!(
-            "cannot read the local databases {missing}; retry when they are available, or {THIS_NODE_HINT}"
+            "cannot read the databases {missing}; retry when they are available, or {THIS_NODE_HINT}"
         )))
     };
     if let Err(cause) = backup_files::delete(target, name) {

@@ -204,6 +204,8 @@ fn lists_and_backups_of_tables_follow_the_users_rights() {
         &mut ada,
         &[("T.BACKUP users", NO_KEY), ("T.BACKUP users secrets", NO_KEY), ("T.WAIT 0 secrets", NO_KEY)],
     );
+    check(&mut ada, &[("T.BACKUP THISNODE users", NO_KEY), ("T.BACKUP ALLOWPARTIAL daily secrets", NO_KEY)]);
+    assert!(ada.say("T.BACKUP THISNODE daily users").starts_with("-NODIRECTORY"));
     assert!(ada.say("T.BACKUP daily users").starts_with("-NODIRECTORY"));
     let runtime = super::runtime();
     let info = format!("{:?}", runtime.block_on(node.host.run_for_user("ada", true, 0, &["INFO", "tables"])));

@@ -49,6 +49,8 @@ pub struct Cut {
     pub tables: Vec<CutTable>,
     /// The local tables that could not be read, each with its node. `None` stands for all tables of the node.
     pub missing: Vec<(String, Option<String>)>,
+    /// The replicated tables that could not be captured. Only [`Cut::partial`] leaves any out.
+    pub unavailable: Vec<String>,
     /// The time of the cut, in milliseconds since the epoch.
     pub time_ms: u64,
 }
@@ -87,18 +89,10 @@ impl Admin {
     /// `NoQuorum` if a replicated table could not be captured; `NeedsUpgrade`, `Loading`.
     pub fn cut<'f>(&'f self, node: &'f str, names: Option<&'f [String]>) -> Boxed<'f, Cut> {
         Box::pin(async move {
-            let (deadline, mut local_retries) = (Instant::now() + RETRY_FOR, LOCAL_RETRIES);
-            loop {
-                match self.attempt_cut(node, names).await {
-                    Err(cause) if cause.is_retryable() && Instant::now() < deadline => {
-                        tracing::debug!(%cause, "retrying a cut");
-                    }
-                    Ok(cut) if local_retries > 0 && cut.missing.iter().any(|(_, table)| table.is_some()) => {
-                        local_retries -= 1
-                    }
-                    cut => return cut,
-                }
-                sleep(Duration::from_millis(PAUSE_MS + random_number() % PAUSE_MS)).await;
+            let cut = Cut::partial(self, node, names).await?;
+            match cut.unavailable.first() {
+                Some(table) => Err(not_captured(table)),
+                None => Ok(cut),
             }
         })
     }
@@ -130,7 +124,7 @@ impl Admin {
         }
         absent.retain(|name| released.iter().all(|(participant, _)| participant.name != *name));
         let missing = absent.into_iter().map(|name| (name, None)).collect();
-        Cut { tables: Vec::new(), missing, time_ms }.with_tables(layouts, released)
+        Cut { tables: Vec::new(), missing, unavailable: Vec::new(), time_ms }.with_tables(layouts, released)
     }
 
     /// The current layouts of the given replicated tables, or of all.
@@ -183,6 +177,31 @@ impl Admin {
 }
 
 impl Cut {
+    /// Like [`Admin::cut`], but leaves out the replicated tables that cannot be captured in time.
+    ///
+    /// # Errors
+    /// `NoQuorum` if the cluster has none; `NeedsUpgrade`, `Loading`.
+    pub fn partial<'f>(admin: &'f Admin, node: &'f str, names: Option<&'f [String]>) -> Boxed<'f, Self> {
+        Box::pin(async move {
+            let (deadline, mut local_retries) = (Instant::now() + RETRY_FOR, LOCAL_RETRIES);
+            loop {
+                match admin.attempt_cut(node, names).await {
+                    Err(cause) if cause.is_retryable() && Instant::now() < deadline => {
+                        tracing::debug!(%cause, "retrying a cut");
+                    }
+                    Ok(cut) if !cut.unavailable.is_empty() && Instant::now() < deadline => {
+                        tracing::debug!(tables = cut.unavailable.join(", "), "retrying a cut");
+                    }
+                    Ok(cut) if local_retries > 0 && cut.missing.iter().any(|(_, table)| table.is_some()) => {
+                        local_retries -= 1
+                    }
+                    cut => return cut,
+                }
+                sleep(Duration::from_millis(PAUSE_MS + random_number() % PAUSE_MS)).await;
+            }
+        })
+    }
+
     /// Adds the tables that the participants have captured. An eventual piece is read from the first that has it.
     fn with_tables(
         mut self,
@@ -207,9 +226,14 @@ impl Cut {
             }
         }
         for (table, TableLayout { pieces: names, schema: mut whole }) in layouts {
+            let Some(captured) =
+                names.iter().map(|(name, _)| shared.remove(name)).collect::<Option<Vec<_>>>()
+            else {
+                self.unavailable.push(table);
+                continue;
+            };
             let mut pieces = Vec::new();
-            for (name, _) in names {
-                let (schema, piece) = shared.remove(&name).ok_or_else(|| not_captured(&name))?;
+            for (schema, piece) in captured {
                 if whole.get_or_insert_with(|| schema.clone()).attributes() != schema.attributes() {
                     return Err(TableError::Transforming(table));
                 }
@@ -227,9 +251,9 @@ fn hidden_by_local_table(name: &str) -> TableError {
     ))
 }
 
-fn not_captured(piece: &str) -> TableError {
+fn not_captured(table: &str) -> TableError {
     let cause = format!(
-        "cannot capture table {piece:?} together with the other tables, because it is unavailable, or the nodes \
+        "cannot capture table {table:?} together with the other tables, because it is unavailable, or the nodes \
          reply too slowly; check `mnemon ctl alarms`"
     );
     StoreError::NoQuorum(cause).into()

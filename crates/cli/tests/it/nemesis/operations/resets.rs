@@ -38,7 +38,10 @@ pub(super) fn back_up_and_restore(attempt: &Attempt<'_>) -> Result<(), Failure> 
     };
     let (backed_up, overlaps_fault) = nodes.schedule.overlaps_fault(|| -> Result<Key, Failure> {
         let marker = write_marker(attempt, "backed-up")?;
-        run_job("backups", json!({ "name": format!("backup{number}"), "tables": [RESET.name] }))?;
+        run_job(
+            "backups",
+            json!({ "name": format!("backup{number}"), "scope": "node", "tables": [RESET.name] }),
+        )?;
         Ok(marker)
     });
     let (backed_up, mode) = (backed_up?, attempt.choose(&["clear", "recreate"]));
