@@ -207,7 +207,10 @@ pub(crate) fn decrypted<R: Read>(
     file: R,
     key: Option<&BackupKey>,
 ) -> Result<BackupReader<Decrypting<BufReader<R>>>, BackupError> {
-    BackupReader::open(name, Decrypting::new(name, BufReader::with_capacity(READ_BYTES, file), key)?)
+    let mut reader =
+        BackupReader::open(name, Decrypting::new(name, BufReader::with_capacity(READ_BYTES, file), key)?)?;
+    reader.key = key.cloned();
+    Ok(reader)
 }
 
 /// The file name for a backup name, which may already include the extension.

@@ -37,33 +37,52 @@ fn has_sealed(stream: &Stream, chunk: &[u8]) -> bool {
     })
 }
 
-/// A writer that encrypts if it has a key, and otherwise passes the bytes on.
+/// A writer that encrypts if it has a key. It passes the bytes on if it has none, or if they are already encrypted.
 pub(crate) struct Encrypting<W> {
     out: W,
     stream: Option<Stream>,
+    nonce: [u8; NONCE_BYTES],
     chunk: Vec<u8>,
     position: u32,
 }
 
 impl<W: Write> Encrypting<W> {
-    pub(crate) fn new(mut out: W, key: Option<&BackupKey>) -> io::Result<Self> {
+    pub(crate) fn new(out: W, key: Option<&BackupKey>) -> io::Result<Self> {
         let mut nonce = [0; NONCE_BYTES];
         if key.is_some() {
             getrandom::fill(&mut nonce).map_err(|cause| io::Error::other(cause.to_string()))?;
-            out.write_all(&[MAGIC, &nonce].concat())?;
         }
-        Ok(Self { out, stream: key.map(|key| stream(&key.all()[0], nonce)), chunk: Vec::new(), position: 0 })
+        Ok(Self {
+            out,
+            stream: key.map(|key| stream(&key.all()[0], nonce)),
+            nonce,
+            chunk: Vec::new(),
+            position: 0,
+        })
     }
 
     pub(crate) fn finish(mut self) -> io::Result<W> {
-        self.seal().map(|()| self.out)
+        self.seal()?;
+        self.out.flush().map(|()| self.out)
     }
 
     fn seal(&mut self) -> io::Result<()> {
-        let Some(stream) = &self.stream else { return Ok(()) };
-        let sealed =
-            stream.encrypt_in_place(self.position, self.chunk.len() < CHUNK_BYTES, MAGIC, &mut self.chunk);
-        self.position = sealed.ok().and(self.position.checked_add(1)).ok_or(io::ErrorKind::FileTooLarge)?;
+        if self.position == 0 && self.chunk.starts_with(MAGIC) {
+            self.stream = None;
+        }
+        if let Some(stream) = &self.stream {
+            if self.position == 0 {
+                self.out.write_all(&[MAGIC, &self.nonce].concat())?;
+            }
+            let sealed = stream.encrypt_in_place(
+                self.position,
+                self.chunk.len() < CHUNK_BYTES,
+                MAGIC,
+                &mut self.chunk,
+            );
+            self.position =
+                sealed.ok().and(self.position.checked_add(1)).ok_or(io::ErrorKind::FileTooLarge)?;
+        }
         self.out.write_all(self.chunk.drain(..).as_slice())
     }
 }
@@ -185,6 +204,14 @@ mod tests {
             assert_eq!(decrypt(&plain, &["1"]).as_ref(), Ok(&plain));
         }
         assert_ne!(encrypt(b"same"), encrypt(b"same"));
+    }
+
+    #[test]
+    fn an_encrypted_file_is_not_encrypted_again() {
+        for length in [1, 2 * CHUNK_BYTES] {
+            let file = encrypt(&vec![7; length]);
+            assert_eq!(encrypt(&file), file);
+        }
     }
 
     #[test]

@@ -110,6 +110,17 @@ pub enum BackupError {
         "{0} is encrypted, and its key is missing or the file is damaged; put the key in backup_key_file and restart the node, or use --key-file to verify a local file"
     )]
     Encrypted(String),
+    /// This node has no key, but other members encrypt their backups.
+    #[error(
+        "{node} has no backup key, but the cluster encrypts its backups; set backup_key_file on {node} and restart it, or use one of these nodes: {}",
+        .holders.join(", ")
+    )]
+    NoKey {
+        /// This node.
+        node: String,
+        /// The members that have a key.
+        holders: Vec<String>,
+    },
     /// A request to another node or to the object store failed. It may have had an effect.
     #[error("{place}: {cause}")]
     Remote {
@@ -160,6 +171,7 @@ impl BackupError {
         match self {
             Self::Io { .. } | Self::Remote { .. } => "IOERROR",
             Self::Encrypted(_) => "ENCRYPTED",
+            Self::NoKey { .. } => "NOKEY",
             Self::Corrupt { .. } => "CORRUPT",
             Self::UnknownFormat { .. } => "BADFORMAT",
             Self::BadName(_) => "BADNAME",

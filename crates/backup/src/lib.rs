@@ -13,7 +13,7 @@
 //! | the directory, names, retention | `backup_directory.rs`, `names.rs`, `retention.rs`, `schedule.rs` |
 //! | a node's backup service | `service.rs` |
 //! | cluster backups | `coverage.rs`, `cluster_schedule.rs`, `peers.rs`, `restore/homes.rs` |
-//! | encryption; uploads; S3 | `encryption.rs`, `key.rs`; `uploads.rs`; `offsite.rs` |
+//! | encryption; uploads; S3 | `encryption.rs`, `key.rs`, `key_holders.rs`; `uploads.rs`; `offsite.rs` |
 //! | restores at the next start | `pending.rs` |
 //! | JSON lines and CSV | `text.rs` |
 //!
@@ -34,6 +34,7 @@ mod error;
 mod format;
 mod jobs;
 mod key;
+mod key_holders;
 mod listing;
 mod names;
 #[cfg_attr(not(feature = "s3"), path = "no_offsite.rs")]

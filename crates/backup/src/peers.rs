@@ -36,6 +36,9 @@ pub(crate) enum Request {
     AwaitJob(u64),
     Remove(String),
     CountRows(String),
+    HasKey,
+    /// The node with this name has a backup key.
+    KeyHolder(String),
 }
 
 /// Another member of the cluster.
@@ -85,6 +88,11 @@ impl OtherNode {
         timeout(WAIT, self.ask(&Request::CountRows(table.to_owned()))).await.ok()?.ok()?
     }
 
+    /// Reports that the node named `own` has a backup key. Returns whether the receiver has stored that.
+    pub(crate) async fn announce_key(&self, own: &str) -> bool {
+        matches!(timeout(WAIT, self.ask(&Request::KeyHolder(own.to_owned()))).await, Ok(Ok(())))
+    }
+
     /// Runs a job on the node, and returns its result.
     pub(crate) async fn run<T: DeserializeOwned>(&self, task: Task) -> Result<T, BackupError> {
         let mut job: Job = self.ask(&Request::Start(task)).await?;
@@ -117,13 +125,13 @@ pub(crate) async fn serve(backups: Arc<Backups>, request: Vec<u8>) -> Option<Vec
         Request::Read { name, offset } => {
             backups.read_chunk(&name, offset).await.map(|chunk| contents = chunk).map(as_json)
         }
-        Request::Upload { name, offset } => {
-            backups.receive(&name, offset, received, backups.options.key.clone()).await.map(as_json)
-        }
+        Request::Upload { name, offset } => backups.upload(&name, offset, received).await.map(as_json),
         Request::Start(task) => backups.start(task).map(as_json),
         Request::AwaitJob(id) => Ok(as_json(backups.job_ended(id, WAIT).await)),
         Request::Remove(name) => backups.remove(&name).await.map(as_json),
         Request::CountRows(table) => Ok(as_json(count_rows(backups.catalog(), &table).await)),
+        Request::HasKey => Ok(as_json(backups.options.key.is_some())),
+        Request::KeyHolder(node) => backups.record_key_holder(node).await.map(as_json),
     };
     Some(encode(&reply.map_err(|cause| cause.to_string()), &contents))
 }

@@ -15,6 +15,7 @@ use crate::format::{
     BACKUP_FORMAT, BLOCK_HEADER, BackedTable, BackupHeader, BlockHeader, BlockKind, FixedHeader, HEADER,
     MAX_RATIO, META_MAX, StoredMeta, Totals,
 };
+use crate::key::BackupKey;
 
 /// One part of a backup.
 #[derive(Debug)]
@@ -62,6 +63,8 @@ pub struct BackupReader<R> {
     totals: Totals,
     done: bool,
     stored: Vec<u8>,
+    /// The key with which the backup was opened, and with which a copy is encrypted.
+    pub(crate) key: Option<BackupKey>,
 }
 
 impl<R: Read> BackupReader<R> {
@@ -113,6 +116,7 @@ impl<R: Read> BackupReader<R> {
             totals: Totals::default(),
             done: false,
             stored: Vec::new(),
+            key: None,
         })
     }
 

@@ -25,6 +25,7 @@ use crate::create::Progress;
 use crate::error::BackupError;
 use crate::jobs::Jobs;
 use crate::key::BackupKey;
+use crate::key_holders::KeyHolders;
 use crate::offsite::Offsite;
 use crate::reader::{BackupReader, Summary};
 use crate::statistics::{BackupStatistics, StatisticsRecorder};
@@ -59,7 +60,8 @@ pub struct BackupOptions {
 pub struct Backups {
     catalog: Arc<Catalog>,
     pub(crate) node: String,
-    places: BackupPaths,
+    pub(crate) places: BackupPaths,
+    pub(crate) key_holders: Mutex<KeyHolders>,
     pub(crate) options: BackupOptions,
     uploads: Uploads,
     pub(crate) duty: Mutex<Duty>,
@@ -106,6 +108,7 @@ impl Backups {
             catalog,
             node: node.into(),
             places,
+            key_holders: Mutex::default(),
             options,
             uploads: Uploads::default(),
             duty: Mutex::default(),

@@ -9,6 +9,7 @@ use mnemon_store::{Collection, Kind, Row};
 use mnemon_term::Record;
 
 use crate::coverage::{label, node_of_label};
+use crate::encryption::Encrypting;
 use crate::entry::{Entry, bodies, check_row, each};
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader};
@@ -87,7 +88,7 @@ pub fn traverse<R: Read>(
 /// Writes a transformed copy of a backup. `tables` returns each table's new description, or `None` to omit
 /// it, and `records` decides what happens to each entry. `open` must open the backup at its beginning. It is
 /// called twice, because the new header lists the tables. The copy keeps the original's clock and time but
-/// has a new `id`.
+/// has a new `id`. It is encrypted if the backup was opened with a key.
 ///
 /// # Errors
 /// `Misfit` if a record does not fit its table's new schema; any error from `tables` or `records`; `Corrupt`,
@@ -110,6 +111,7 @@ pub fn rewrite<R: Read, W: Write>(
     }
     let mut header = BackupHeader { id, ..reader.header().clone() };
     header.meta.tables = names;
+    let out = Encrypting::new(out, reader.key.as_ref()).map_err(BackupError::io("write", name))?;
     let mut writer = BackupWriter::covering(name, out, &header, reader.coverage().clone())?;
     let mut reader = open()?;
     let mut current: Option<(Box<BackedTable>, BackedTable)> = None;
@@ -133,7 +135,8 @@ pub fn rewrite<R: Read, W: Write>(
             Part::TableEnd { .. } => {}
         }
     }
-    writer.finish()
+    let (out, written) = writer.finish()?;
+    Ok((out.finish().map_err(BackupError::io("write", name))?, written))
 }
 
 /// The rows of a block, each checked against its table.

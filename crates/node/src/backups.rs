@@ -148,7 +148,8 @@ impl NodeBuilder {
 /// The backups of a running node.
 pub(crate) struct NodeBackups {
     backups: Arc<Backups>,
-    schedule: Option<JoinHandle<()>>,
+    /// The schedule, and the announcement of the key.
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl NodeBackups {
@@ -182,14 +183,15 @@ impl NodeBackups {
                 () = disc.clone().write_rows() => {}
             }
         }
-        Ok(Self { backups, schedule: None })
+        Ok(Self { backups, tasks: Vec::new() })
     }
 
     /// Starts the backup schedule. Must be called after the cluster has been started: until then the catalog
     /// does not expect the cluster's tables, and a backup without them would count as complete.
     pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
         let (backups, scope) = (self.backups.clone(), settings.scope);
-        self.schedule = settings.every.map(|every| {
+        self.tasks.push(tokio::spawn(backups.clone().announce_key()));
+        self.tasks.extend(settings.every.map(|every| {
             let schedule = Schedule { every, keep: settings.keep };
             tokio::spawn(async move {
                 if let Some(disc) = disc {
@@ -201,7 +203,7 @@ impl NodeBackups {
                     _ => backups.run_schedule(schedule).await,
                 }
             })
-        });
+        }));
     }
 
     pub(crate) fn backups(&self) -> &Arc<Backups> {
@@ -214,11 +216,9 @@ impl NodeBackups {
         self.backups.shutdown().await;
     }
 
-    /// Stops the schedule.
+    /// Stops the background tasks.
     pub(crate) fn abort(&self) {
-        if let Some(schedule) = &self.schedule {
-            schedule.abort();
-        }
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 

@@ -28,7 +28,7 @@ impl Backups {
     /// node's name, and the time.
     ///
     /// # Errors
-    /// `Partial` if a table is unavailable; `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is
+    /// `Partial` if a table is unavailable; `NoKey`, `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is
     /// created in these cases.
     pub async fn create(
         self: &Arc<Self>,
@@ -105,8 +105,7 @@ impl OperationPermit {
         {
             return Err(BackupError::Exists(name.to_owned()));
         }
-        let out = Encrypting::new(owner.backup_directory()?.create(name)?, owner.options.key.as_ref());
-        let mut out = out.map_err(BackupError::io("write", &file))?;
+        let mut out = owner.create_file(name).await?;
         let Contents { written, missing, clock, created_ms } = match scope {
             Scope::Cluster if owner.is_in_cluster() => self.write_cluster(wanted, &file, &mut out).await?,
             _ => self.write_node(wanted, &file, &mut out).await?,

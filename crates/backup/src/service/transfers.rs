@@ -1,4 +1,5 @@
-//! Moves backup files into and out of the backup directory. Files travel as they are stored, encrypted or not.
+//! Moves backup files into and out of the backup directory. Files travel as they are stored, and a node with a key
+//! encrypts the unencrypted files that it receives.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -7,7 +8,6 @@ use super::{Backups, offload};
 use crate::backup_directory::{BackupDirectory, Draft, SUFFIX};
 use crate::encryption::Encrypting;
 use crate::error::BackupError;
-use crate::key::BackupKey;
 use crate::peers::{OtherNode, Request};
 use crate::reader::Summary;
 
@@ -26,29 +26,17 @@ impl Backups {
     /// Appends a chunk to an upload, and returns the offset of the next. Offset 0 starts the upload.
     ///
     /// # Errors
-    /// `Exists`, `BadName`, `Busy`, `NoDirectory`, `Io`; `Unsupported` for an unexpected offset.
+    /// `Exists`, `BadName`, `Busy`, `NoDirectory`, `NoKey`, `Io`; `Unsupported` for an unexpected offset.
     pub async fn upload(
         self: &Arc<Self>,
         name: &str,
         offset: u64,
         chunk: Vec<u8>,
     ) -> Result<u64, BackupError> {
-        self.receive(name, offset, chunk, None).await
-    }
-
-    /// Like [`upload`](Self::upload), and encrypts the file with `key`.
-    pub(crate) async fn receive(
-        self: &Arc<Self>,
-        name: &str,
-        offset: u64,
-        chunk: Vec<u8>,
-        key: Option<BackupKey>,
-    ) -> Result<u64, BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
         offload(&self.runtime, async move || {
             if offset == 0 {
-                let out = Encrypting::new(own.backup_directory()?.create(&name)?, key.as_ref());
-                own.uploads.begin(&name, out.map_err(BackupError::io("write", &name))?)?;
+                own.uploads.begin(&name, own.create_file(&name).await?)?;
             }
             own.uploads.append(&name, offset, &chunk)
         })
@@ -87,14 +75,14 @@ impl Backups {
             return Ok(directory);
         }
         let mut copied = match self.node_with(name).await {
-            Some(node) => copy_from(&node, name, directory.create(name)?).await,
+            Some(node) => copy_from(&node, name, self.create_file(name).await?).await,
             None => Err(BackupError::Missing(name.to_owned())),
         };
         if let (Err(earlier), Some(offsite)) = (&copied, &self.options.offsite) {
-            let mut draft = directory.create(name)?;
+            let mut draft = self.create_file(name).await?;
             copied = match offsite.get(name, &mut draft).await {
                 Err(BackupError::Missing(_)) => Err(earlier.clone()),
-                received => received.and_then(|()| draft.keep_if_valid()),
+                received => received.and_then(|()| keep_if_valid(name, draft)),
             };
         }
         match copied {
@@ -115,14 +103,22 @@ impl Backups {
     }
 }
 
-async fn copy_from(node: &OtherNode, name: &str, mut draft: Draft) -> Result<Summary, BackupError> {
+async fn copy_from(
+    node: &OtherNode,
+    name: &str,
+    mut draft: Encrypting<Draft>,
+) -> Result<Summary, BackupError> {
     let mut offset = 0;
     loop {
         let (_, chunk) = node.exchange(&Request::Read { name: name.to_owned(), offset }, &[]).await?;
         if chunk.is_empty() {
-            return draft.keep_if_valid();
+            return keep_if_valid(name, draft);
         }
         draft.write_all(&chunk).map_err(BackupError::io("write", name))?;
         offset += chunk.len() as u64;
     }
+}
+
+fn keep_if_valid(name: &str, draft: Encrypting<Draft>) -> Result<Summary, BackupError> {
+    draft.finish().map_err(BackupError::io("write", name))?.keep_if_valid()
 }

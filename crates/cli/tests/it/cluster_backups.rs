@@ -328,3 +328,25 @@ fn a_backup_covers_the_whole_cluster_unless_the_caller_asks_for_less() {
         ["a cluster []", "b cluster []", "c cluster []", r#"d cluster ["n3/*"]"#, "e node []", "f node []"]
     );
 }
+
+#[test]
+fn a_node_without_the_key_writes_no_backup_even_if_the_others_are_down() {
+    let directory = place("keyless-node");
+    std::fs::create_dir_all(&directory).expect("the directory can be created");
+    let key = directory.join("key").display().to_string();
+    std::fs::write(&key, "1f".repeat(32)).expect("the key can be written");
+    let mut cluster = Cluster::found("keyless-node-cluster", &["--backup-key-file", &key]);
+    cluster.join();
+    wait_until(|| cluster.data(1).join("backup-key-holders").exists());
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.restart_without_waiting(1);
+    let command = ["ctl", "backup", "create", "--this-node", "--allow-partial"];
+    refused(cluster.node(1), &command, "NOKEY");
+    assert_eq!(list(cluster.node(1)), []);
+
+    // No node has a key any more.
+    cluster.restart(0);
+    wait_until(|| crate::cluster::is_ready(cluster.node(1)));
+    done(cluster.node(1), &command);
+}

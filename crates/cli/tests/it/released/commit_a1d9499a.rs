@@ -18,6 +18,7 @@ fn the_encrypted_cluster_backup_restores_every_row() {
     let [key, backup] =
         ["backup.key", "cluster.backup"].map(|name| fixture(COMMIT, name).display().to_string());
     let mut cluster = Cluster::found("released-cluster-backup", &["--backup-key-file", &key]);
+    cluster.flags = vec!["--backup-key-file".to_owned(), key];
     cluster.join();
     cluster.join();
     done(cluster.node(0), &["ctl", "restore", "--file", &backup]);
