@@ -1,11 +1,14 @@
-//! `mnemon ctl restore`: shows the plan, and then restores a backup.
+//! `mnemon ctl restore`: shows the plan, asks before it overwrites rows, backs them up, and restores a backup.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use mnemon_backup::{Mode, PlannedTable, Renaming, RestorePlan, Restored, table_of_label};
+use mnemon::{Clock as _, SystemClock};
+use mnemon_backup::{
+    BackupReport, Mode, NewBackup, PlannedTable, Renaming, RestorePlan, Restored, moment_text, table_of_label,
+};
 use mnemon_http::api::{Imported, Restore};
 use mnemon_table::database_number;
 
@@ -20,15 +23,18 @@ pub(super) struct RestoreArgs {
     /// The name of a backup that `ctl backup list` shows.
     #[arg(required_unless_present_any = ["cancel", "file"])]
     name: Option<String>,
-    /// Uploads and restores a local file instead. On a terminal, asks for confirmation.
+    /// Uploads and restores a local file instead.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "at_next_start", "cancel"])]
     file: Option<PathBuf>,
     /// Only shows the plan.
     #[arg(long, conflicts_with_all = ["at_next_start", "cancel"])]
     dry_run: bool,
-    /// Does not ask for confirmation.
+    /// Overwrites rows without asking. Required for that if standard input is not a terminal.
     #[arg(long)]
     yes: bool,
+    /// Does not take a backup before it overwrites rows.
+    #[arg(long)]
+    no_backup: bool,
     /// Only these tables; NODE/TABLE selects the local table of one node.
     #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
     tables: Option<Vec<String>>,
@@ -101,28 +107,55 @@ impl RestoreArgs {
             .map_or(RestorePlan::all(self.mode), |tables| RestorePlan::only(tables, self.mode));
         let plan = self.table.iter().fold(plan, |plan, (table, mode)| plan.with(table, *mode));
         let request = Restore { plan, at_next_start: self.at_next_start };
-        if self.at_next_start {
-            let _: bool = done(target, &path_of(name, "restore"), &request)?;
-            return print_success(*output, "the backup is valid; the node will restore it at its next start");
-        }
-        let planned: Vec<PlannedTable> = match done(target, &path_of(name, "plan"), &request) {
-            // The node runs an earlier version.
-            Err(CliError::Api(failure)) if failure.error == "NOPATH" && !self.dry_run => Vec::new(),
-            planned => planned?,
-        };
+        let planned: Vec<PlannedTable> = done(target, &path_of(name, "plan"), &request)?;
         if self.dry_run {
             show(*output, &planned, |planned| format_plan(planned));
             return Ok(());
         }
-        if !planned.is_empty() {
-            note(&format!("the plan:\n{}", format_plan(&planned)));
+        note(&format!("the plan:\n{}", format_plan(&planned)));
+        // An empty table may have rows by the next start.
+        if self.at_next_start || planned.iter().any(overwrites_rows) {
+            self.confirm()?;
+            self.back_up_first()?;
         }
-        if self.file.is_some() && !self.yes && io::stdin().is_terminal() {
-            confirm()?;
+        if self.at_next_start {
+            let _: bool = done(target, &path_of(name, "restore"), &request)?;
+            return print_success(*output, "the backup is valid; the node will restore it at its next start");
         }
         let restored: Restored = done(target, &path_of(name, "restore"), &request)?;
         show(*output, &restored, |restored| list_restored(restored, self.tables.as_deref(), &planned));
         check_complete(&planned, &restored)
+    }
+
+    fn confirm(&self) -> Result<(), CliError> {
+        if self.yes || is_confirmed("type yes to overwrite the rows of these tables")? {
+            return Ok(());
+        }
+        let cause = "the restore overwrites rows and was not confirmed, so nothing was changed; pass --yes to confirm it";
+        Err(CliError::Refused(cause.to_owned()))
+    }
+
+    /// Takes a backup with which the restore can be undone.
+    fn back_up_first(&self) -> Result<(), CliError> {
+        if self.no_backup {
+            return Ok(());
+        }
+        let now_ms = SystemClock.now_ms();
+        let time = moment_text(now_ms).replace(['-', ':'], "").replace(' ', "-");
+        let name = format!("before-restore-{time}-{:03}", now_ms % 1_000);
+        let wanted = NewBackup { name: Some(name), ..NewBackup::default() };
+        match done::<BackupReport>(&self.options.target, "/api/v1/backups", &wanted) {
+            Ok(report) => note(&format!("the current rows are in the backup {}", report.name)),
+            Err(cause) => {
+                note(&format!("the backup before the restore failed: {cause}"));
+                if self.yes || !is_confirmed("type yes to restore without that backup")? {
+                    let cause =
+                        "nothing was restored; pass --no-backup to restore without taking a backup first";
+                    return Err(CliError::Refused(cause.to_owned()));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn restore_as(&self, backup: &str, new_name: &str) -> Result<(), CliError> {
@@ -148,12 +181,25 @@ fn check_complete(planned: &[PlannedTable], restored: &Restored) -> Result<(), C
     }
 }
 
-fn confirm() -> Result<(), CliError> {
-    note("type yes to restore these tables");
+/// Whether the table has rows, or may have some, that the restore replaces.
+fn overwrites_rows(planned: &PlannedTable) -> bool {
+    let changes_rows = match planned.mode {
+        Mode::Skip => false,
+        Mode::Keep => planned.rows > 0,
+        Mode::Clear | Mode::Recreate => true,
+    };
+    // A lost table has an unknown number of rows, but is created again.
+    changes_rows && !planned.creates && planned.current_rows != Some(0)
+}
+
+/// Asks a question on the terminal. Without one, the answer is no.
+fn is_confirmed(question: &str) -> Result<bool, CliError> {
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    let refusal = || CliError::Refused("the restore was not confirmed; nothing was changed".to_owned());
-    (answer.trim() == "yes").then_some(()).ok_or_else(refusal)
+    if io::stdin().is_terminal() {
+        note(question);
+        io::stdin().read_line(&mut answer)?;
+    }
+    Ok(answer.trim() == "yes")
 }
 
 /// Every node has 16 databases, so listing the unused ones would hide the other tables.

@@ -59,10 +59,18 @@ fn a_backup_is_taken_listed_verified_and_restored() {
     client.ask("SET greeting bye", "+OK\r\n");
     client.ask("T.DROP users", "+OK\r\n");
     refused(&node, &["ctl", "restore", "first", "--tables", "peple"], "NOTABLE");
-    let restored = done(&node, &["ctl", "restore", "first"]);
+    refused(&node, &["ctl", "restore", "first"], "--yes");
+    client.ask("GET greeting", "$3\r\nbye\r\n");
+    let restored = done(&node, &["ctl", "restore", "first", "--yes"]);
     assert!(restored.contains("made") && restored.contains("clear"), "{restored}");
     client.ask("GET greeting", "$5\r\nhello\r\n");
     client.ask("T.READ users 1", "*1\r\n$21\r\n{\"id\":1,\"name\":\"Ada\"}\r\n");
+
+    let undo = crate::cluster_backups::list(&node).remove(0).name;
+    assert!(undo.starts_with("before-restore-") && restored.contains(&undo), "{restored}");
+    done(&node, &["ctl", "restore", &undo, "--yes", "--no-backup"]);
+    client.ask("GET greeting", "$3\r\nbye\r\n");
+    assert_eq!(crate::cluster_backups::list(&node).len(), 2);
 
     // A backup file can be verified without a node, and damage is reported.
     let file = data.join("backups/first.backup");
@@ -88,15 +96,15 @@ fn a_restore_at_the_next_start_is_done_before_anybody_is_served() {
     drop(client);
     let mut client = node.connect();
     client.ask("SET k new", "+OK\r\n");
-    assert!(done(&node, &["ctl", "restore", "kept", "--at-next-start"]).contains("next start"));
-    refused(&node, &["ctl", "restore", "kept"], "next start");
+    assert!(done(&node, &["ctl", "restore", "kept", "--at-next-start", "--yes"]).contains("next start"));
+    refused(&node, &["ctl", "restore", "kept", "--yes"], "next start");
     client.ask("GET k", "$3\r\nnew\r\n");
     node.signal("TERM");
     assert_eq!(node.end().0.code(), Some(0));
     let node = start(&data);
     node.connect().ask("GET k", "$3\r\nold\r\n");
     assert!(!data.join("restore-pending").exists());
-    assert!(done(&node, &["ctl", "restore", "kept", "--at-next-start"]).contains("next start"));
+    assert!(done(&node, &["ctl", "restore", "kept", "--at-next-start", "--yes"]).contains("next start"));
     assert!(done(&node, &["ctl", "restore", "--cancel"]).contains("no restore is scheduled"));
     node.connect().ask("SET k newer", "+OK\r\n");
     node.signal("TERM");
@@ -111,7 +119,7 @@ fn a_node_does_not_serve_if_its_startup_restore_fails() {
     let node = start(&data);
     node.connect().ask("SET k v", "+OK\r\n");
     done(&node, &["ctl", "backup", "create", "a"]);
-    done(&node, &["ctl", "restore", "a", "--at-next-start"]);
+    done(&node, &["ctl", "restore", "a", "--at-next-start", "--yes"]);
     node.signal("TERM");
     assert_eq!(node.end().0.code(), Some(0));
     let file = data.join("backups/a.backup");
@@ -279,7 +287,7 @@ fn a_restore_is_atomic_when_the_node_is_killed() {
         client.ask("SET only one", "+OK\r\n");
         client.ask("T.BACKUP", "*8\r\n");
         let mut restoring = binary()
-            .args(["ctl", "restore", "all", "--connect", &node.http()])
+            .args(["ctl", "restore", "all", "--yes", "--no-backup", "--connect", &node.http()])
             .stdout(std::process::Stdio::null())
             .stderr(std::process::Stdio::null())
             .spawn()

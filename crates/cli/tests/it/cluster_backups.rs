@@ -178,7 +178,7 @@ fn five_nodes_with_every_placement_are_restored_into_three_and_into_one() {
         "{counters:?} after {rounds}"
     );
     assert_eq!([0, 1].map(|node| list(new.node(node)).len()), [0, 0], "temporary backups are deleted");
-    refused(&alone, &["ctl", "restore", "--file", &file], "n5/archive: archive already has rows");
+    refused(&alone, &["ctl", "restore", "--file", &file, "--yes"], "n5/archive: archive already has rows");
     refused(&alone, &["ctl", "restore", "--file", &file, "--tables", "n4/db9,n5/db9"], "use the mode keep");
 }
 
@@ -321,6 +321,8 @@ fn a_backup_covers_the_whole_cluster_unless_the_caller_asks_for_less() {
     assert!(reply.contains_key("left_out"), "{reply:?}");
     run::<Value>(&mut client, "T.BACKUP THISNODE e");
     done(cluster.node(0), &["ctl", "backup", "create", "f", "--this-node"]);
+    refused(cluster.node(0), &["ctl", "restore", "c", "--yes"], "pass --no-backup");
+    done(cluster.node(0), &["ctl", "restore", "c", "--yes", "--no-backup"]);
     let describe =
         |of: BackupInfo| format!("{} {} {:?}", of.name, of.scope.expect("it was read"), of.missing);
     assert_eq!(

@@ -152,13 +152,13 @@ fn an_eventual_table_is_created_dropped_and_restored_on_all_nodes() {
     }
     ctl(&cluster, 0, &["backup", "create", "both"]);
     ask::<()>(&mut clients[0], &["T.DELETE", "seen", "ada"]).unwrap();
-    ctl(&cluster, 0, &["restore", "both"]);
+    ctl(&cluster, 0, &["restore", "both", "--yes"]);
     assert_eq!(size(&mut clients[0], "seen"), Some(2));
     ask::<()>(&mut clients[1], &["T.DROP", "seen"]).unwrap();
     for client in &mut clients {
         assert!(refusal(client, &["T.INFO", "seen"]).contains("no table"));
     }
-    ctl(&cluster, 0, &["restore", "both"]);
+    ctl(&cluster, 0, &["restore", "both", "--yes"]);
     wait_until(|| size(&mut clients[1], "seen") == Some(2));
     ask::<Value>(&mut clients[1], &["T.CONFLICTS", "seen"]).expect("it is eventual again");
 }

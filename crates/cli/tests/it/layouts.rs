@@ -192,7 +192,7 @@ fn lost_tables_and_databases_are_restored_with_their_latest_schema() {
 
     ctl(&cluster, 0, &["restore", "nightly", "--tables", "keep", "--mode", "keep"]);
     ctl(&cluster, 0, &["restore", "nightly", "--tables", "recreate", "--mode", "recreate"]);
-    ctl(&cluster, 0, &["restore", "nightly", "--tables", "clear,db0"]);
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", "clear,db0", "--yes", "--no-backup"]);
     let mut other = cluster.client(1);
     assert_eq!(run::<String>(&mut other, "GET k"), "v");
     for table in tables {
@@ -217,7 +217,7 @@ fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     assert!(ctl(&cluster, 0, &["forget", "n3", "--dry-run"]).contains(&reset));
     forget_third_node(&cluster);
 
-    ctl(&cluster, 0, &["restore", "nightly", "--tables", &restored]);
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", &restored, "--yes", "--no-backup"]);
     run::<()>(&mut client, &format!("T.DROP {reset}"));
     let mut other = cluster.client(1);
     let values: Vec<Option<String>> = (0..KEYS).map(|key| run(&mut other, &format!("GET {key}"))).collect();

@@ -52,7 +52,7 @@ fn an_encrypted_backup_is_restored_only_with_its_key() {
     done(&node, &["ctl", "backup", "upload", &file]);
     done(&node, &["ctl", "restore", "copy", "--dry-run"]);
     node.connect().ask("EXISTS greeting", ":0\r\n");
-    done(&node, &["ctl", "restore", "copy", "--at-next-start"]);
+    done(&node, &["ctl", "restore", "copy", "--at-next-start", "--yes", "--no-backup"]);
     refused(&node, &["ctl", "backup", "delete", "copy"], "BUSY");
     node.stop();
     let node = loaded(&mut node_with_key(&directory, "new"));

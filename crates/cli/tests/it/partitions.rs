@@ -287,7 +287,7 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
         } else {
             ask::<()>(&mut keys, &["T.WRITE", "carts", r#"{"id":1000,"v":"b"}"#]).unwrap();
         }
-        let stdout = ctl(&cluster, at, &["restore", &name]);
+        let stdout = ctl(&cluster, at, &["restore", &name, "--yes"]);
         assert!(stdout.contains("carts") && stdout.contains("db1"), "{stdout}");
         assert_eq!((ask::<usize>(&mut keys, &["DBSIZE"]).unwrap(), size(&mut keys)), (101, 100));
         assert_eq!(ask::<Vec<String>>(&mut keys, &["LRANGE", "list", "0", "-1"]).unwrap(), ["a", "b"]);
