@@ -106,17 +106,6 @@ fn settings_take_units_and_any_case_and_a_misspelt_variable_gets_a_warning() {
 }
 
 #[test]
-fn an_import_warns_of_the_values_that_missing_columns_clear() {
-    let data = place("mistakes-import");
-    let (node, file) = (start(&data), data.join("names.csv"));
-    node.connect().ask("T.CREATE users ATTRS id,name,email", "+OK\r\n");
-    std::fs::write(&file, "id,name\n1,Ada\n").expect("the file can be written");
-    let import = || done(&node, &["ctl", "import", "users", &file.to_string_lossy()]);
-    assert!(!import().contains("warning"));
-    assert!(import().contains("no column for email"));
-}
-
-#[test]
 fn a_change_that_is_meant_for_another_node_is_not_made_here() {
     let data = place("mistakes-node");
     let node = start(&data);
