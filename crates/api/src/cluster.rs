@@ -107,3 +107,36 @@ pub struct ActionState {
     /// Whether the action has finished. If not, it continues and its result is written to the audit log.
     pub ended: bool,
 }
+
+/// The body of `POST /api/v1/leave`, `POST /api/v1/start-leave` and `POST /api/v1/nodes/NAME/remove`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Leave {
+    /// Whether the node leaves even if it has rows in local tables that were not declared local.
+    #[serde(default)]
+    pub accept_data_loss: bool,
+}
+
+/// The body of `POST /api/v1/default-copies`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DefaultCopies {
+    /// `all`, `local` or a number of nodes.
+    pub copies: String,
+}
+
+/// `POST /api/v1/default-copies`
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DefaultCopiesChosen {
+    /// The new default.
+    pub copies: String,
+    /// The databases that were not replicated, because they have keys.
+    pub local_databases: Vec<LocalKeys>,
+}
+
+/// A local database that has keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LocalKeys {
+    /// The name of the database.
+    pub database: String,
+    /// One of the nodes that have keys in it.
+    pub node: String,
+}

@@ -23,8 +23,8 @@ pub use audit::{Audit, AuditEntry, Session};
 pub use backup::{Backup, BackupList, BackupStatus, Imported, NewBackup, Restore, Uploaded};
 pub use change::{Cancelled, Change, Changes};
 pub use cluster::{
-    ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, NewCopy, NodeReport,
-    Replica, ReplicaSet,
+    ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, DefaultCopies,
+    DefaultCopiesChosen, Leave, LocalKeys, NewCopy, NodeReport, Replica, ReplicaSet,
 };
 pub use diagnostics::{
     BigKeys, ChangedNodes, Crash, Crashes, KeyAmount, LogLevel, Performance, SlowOperation, SlowQuery, Trace,
@@ -72,7 +72,7 @@ pub struct Status {
     /// The unreachable members whose messages a simulated one-way split blocks at this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_inbound: Vec<String>,
-    /// The setting `default_copies`, unless it is `local`.
+    /// The placement of tables that do not set one, once the node knows it.
     #[serde(default)]
     pub default_copies: Option<String>,
     /// The long-running table changes on this node.

@@ -39,16 +39,10 @@ pub(crate) struct ClusterFlags {
     #[arg(long, env = "MNEMON_ADVERTISE", value_name = "ADDR", requires = "cluster")]
     advertise: Option<String>,
 
-    /// Placement of tables created without COPIES, and of db0 to db15 if this node creates the cluster: all
-    /// (replicated on every node) or local (separate on each node).
-    #[arg(
-        long,
-        env = "MNEMON_DEFAULT_COPIES",
-        value_name = "COPIES",
-        default_value = "local",
-        requires = "cluster"
-    )]
-    default_copies: Placement,
+    /// Placement of tables created without COPIES, if the cluster has no default yet: all, local or a number of nodes.
+    /// Unless it is local, db0 to db15 are on all nodes. A new cluster gets all.
+    #[arg(long, env = "MNEMON_DEFAULT_COPIES", value_name = "COPIES", requires = "cluster")]
+    default_copies: Option<Placement>,
 
     /// Seconds that a request waits for a leader or a quorum before it fails.
     #[arg(long, env = "MNEMON_QUORUM_WAIT", value_name = "SECONDS", default_value = "5", requires = "cluster",
@@ -169,12 +163,12 @@ impl ClusterFlags {
         node = node
             .cluster(address)
             .join(self.join.iter().chain(&self.discover))
-            .default_copies(self.default_copies.clone())
             .quorum_wait(Duration::from_secs(self.quorum_wait))
             .replace_after(Duration::from_secs(self.replace_after))
             .busy_poll(Duration::from_micros(self.busy_poll))
             .lab(self.lab)
             .start_command(start_command());
+        node = self.default_copies.iter().cloned().fold(node, NodeBuilder::default_copies);
         if let Some(nodes) = self.expect {
             node = node.expect(nodes.into());
         }

@@ -6,6 +6,7 @@ mod backup;
 mod backup_files;
 mod changes;
 mod cluster;
+mod default_copies;
 mod forgetting;
 mod import;
 mod leaving;
@@ -24,7 +25,7 @@ mod tree;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTableSummary, ClusterTables, Disc, Nodes,
+    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTableSummary, ClusterTables, Disc, Leave, Nodes,
     Placement, Splits, Status, Table, Tree,
 };
 use serde::Serialize;
@@ -53,6 +54,14 @@ enum CtlCommand {
     Nodes(Options),
     /// Lists the tables that are stored on a subset of the nodes, grouped by those nodes.
     Placement(Options),
+    /// Sets the placement of new tables for the whole cluster. Unless it is local, also replicates the empty local
+    /// databases.
+    DefaultCopies {
+        /// all, local or a number of nodes.
+        copies: String,
+        #[command(flatten)]
+        options: Options,
+    },
     /// Removes the node from its cluster and stops it, after transferring its cluster data to the remaining
     /// nodes.
     Leave {
@@ -66,6 +75,9 @@ enum CtlCommand {
         /// If the pod will restart, waits until all other members are ready, so that two are never down at once.
         #[arg(long, requires = "if_scaled_down")]
         wait_for_members: bool,
+        /// Leaves even if the node has rows in local tables or databases that were not declared local.
+        #[arg(long)]
+        accept_data_loss: bool,
         #[command(flatten)]
         options: Options,
     },
@@ -175,12 +187,21 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Placement = target.read("/api/v1/placement")?;
             show(*output, &found.groups, |groups| cluster::list_groups(groups));
         }
-        CtlCommand::Leave { detach: true, options, .. } => leaving::start(options)?,
-        CtlCommand::Leave { detach: false, if_scaled_down, wait_for_members, options } => {
-            if *wait_for_members {
+        CtlCommand::DefaultCopies { copies, options } => default_copies::choose(copies, options)?,
+        &CtlCommand::Leave { detach: true, accept_data_loss, ref options, .. } => {
+            leaving::start(Leave { accept_data_loss }, options)?;
+        }
+        &CtlCommand::Leave {
+            detach: false,
+            if_scaled_down,
+            wait_for_members,
+            accept_data_loss,
+            ref options,
+        } => {
+            if wait_for_members {
                 pod_restart::wait_for_members(&options.target);
             }
-            leaving::run(*if_scaled_down, options)?;
+            leaving::run(Leave { accept_data_loss }, if_scaled_down, options)?;
         }
         CtlCommand::Forget { name, dry_run, options } => forgetting::run(name, *dry_run, options)?,
         CtlCommand::Recover(recovering) => recovering.run()?,
@@ -300,6 +321,7 @@ fn format_status(status: &Status) -> String {
         ("conflicts", status.conflicts.to_string()),
         ("open snapshots", status.snapshots_open.to_string()),
     ]);
+    pairs.extend(status.default_copies.clone().map(|copies| ("default copies", copies)));
     if let Some(backups) = &status.backups {
         pairs.extend(backup_fields(backups));
     }

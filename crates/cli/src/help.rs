@@ -10,8 +10,8 @@ const FOOTER: &str =
 /// command group shows the first example of each subcommand, up to [`GROUP_EXAMPLES`].
 const EXAMPLES: &[&str] = &[
     "serve --data mnemon-data --resp 127.0.0.1:7070",
-    "serve --name n1 --secret-file secret --cluster 10.0.0.1:7101 --default-copies all",
-    "serve --name n2 --secret-file secret --cluster 10.0.0.2:7101 --join 10.0.0.1:7101",
+    "serve --name n1 --secret-file secret --cluster 10.0.0.1:7101 --expect 3 --discover dns:nodes:7101",
+    "serve --name n4 --secret-file secret --cluster 10.0.0.4:7101 --join 10.0.0.1:7101",
     "ctl status",
     "ctl status --connect http://10.0.0.1:7072 -o json",
     "ctl nodes",

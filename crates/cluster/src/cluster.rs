@@ -103,6 +103,7 @@ fn new_controller(
         timing,
         replace_after: replace_after(settings),
         group_slots: settings.group_slots,
+        default_copies: settings.copies.clone(),
         founders: settings.expect.filter(|_| is_new),
         started: tokio::time::Instant::now(),
         services: Arc::new(Services::new(peers)),
@@ -147,7 +148,6 @@ impl Cluster {
         let peers =
             Arc::new(Peers::new(links.clone(), node, beacon.clone()).with_highest_level(highest_level));
         catalog.write_directory().expect_groups();
-        catalog.set_default_placement(settings.copies.clone());
         let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
         let (copies, timing) = (Arc::new(Copies::new(&path)), timing(&settings, snapshot_bytes));
@@ -165,7 +165,6 @@ impl Cluster {
             secret_seed: hash_seed::from_secret(&settings),
             join: settings.join,
             expect: settings.expect,
-            copies: settings.copies,
             name: name.to_owned(),
             address: advertised,
             zone: settings.zone,

@@ -74,8 +74,8 @@ pub struct ClusterSettings {
     pub is_disposable: bool,
     /// Whether operators may simulate network splits on this node.
     pub lab: bool,
-    /// Default placement of new tables.
-    pub copies: Placement,
+    /// The default placement that this node chooses for a cluster that has none.
+    pub copies: Option<Placement>,
     /// How long requests wait for a quorum. `None` uses the default.
     pub quorum_wait: Option<Duration>,
     /// How long a node may be absent before its partitions are reassigned. `None` uses the default.

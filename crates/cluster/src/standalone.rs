@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::Weak;
 
 #[cfg(feature = "api")]
-use mnemon_api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
+use mnemon_api::{Alarm, CutOff, Failure, Group, Leave, Node, Recovery, Split};
 use mnemon_channels::Channels;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::{ChildSpec, SupervisorSpec, System};
@@ -146,11 +146,11 @@ impl ClusterStatus {
         match *self {}
     }
 
-    pub async fn start_leave(&self) -> Result<u64, Failure> {
+    pub async fn start_leave(&self, _request: Leave) -> Result<u64, Failure> {
         match *self {}
     }
 
-    pub async fn leave(&self) -> Result<(), Failure> {
+    pub async fn leave(&self, _request: Leave) -> Result<(), Failure> {
         match *self {}
     }
 

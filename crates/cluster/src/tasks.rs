@@ -23,6 +23,7 @@ use crate::membership::{State, announce, format_level};
 use crate::network::peers::Absence;
 use crate::placement::allocator::ClusterTables;
 use crate::placement::balancing::Balancer;
+use crate::placement::default_copies::apply_setting;
 use crate::placement::leaders::LeaderBalancer;
 use crate::replicas::groups::GroupController;
 use crate::supervision::{Tasks, Workers};
@@ -68,6 +69,12 @@ impl Tasks {
         tasks.add_for_member("jobs", status, move |_, main| run_jobs(cluster.clone(), main));
         if status.is_disposable {
             tasks.add("disposal", status, ClusterStatus::remove_lost_members);
+        }
+        if let Some(setting) = status.controller.default_copies.clone() {
+            let cluster = status.clone();
+            tasks.add_for_member("default-copies", status, move |_, main| {
+                apply_setting(cluster.clone(), main, setting.clone())
+            });
         }
         let state = status.state_sender.clone();
         tasks.add_for_member("format-level", status, move |controller, main| {

@@ -35,12 +35,9 @@ impl SystemTable {
                 Box::pin(catalog.admin().place_table(self.0, Placement::All)).await?;
             }
             Err(TableError::NoTable(_)) => {
-                let placement = if is_clustered { Placement::All } else { Placement::Local };
-                match catalog
-                    .admin()
-                    .create_anywhere(catalog.schema(self.0).placement(placement).build()?)
-                    .await
-                {
+                let schema = catalog.schema(self.0);
+                let schema = if is_clustered { schema.placement(Placement::All) } else { schema };
+                match catalog.admin().create_anywhere(schema.build()?).await {
                     Ok(_) | Err(TableError::TableExists(_)) => {}
                     Err(cause) => return Err(cause),
                 }

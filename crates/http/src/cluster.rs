@@ -5,8 +5,10 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use mnemon_table::LocalKeys;
 
-use crate::backups::{bad_body, parsed};
+use crate::backups::{bad_body, parsed, refusal};
+use crate::monitored_node::no_cluster;
 use crate::route::{Shared, json};
 use crate::{Caller, api, peers};
 
@@ -37,15 +39,41 @@ pub(crate) async fn splits(State(shared): State<Shared>) -> Response {
     json(StatusCode::OK, &api::Splits { splits: shared.node.splits() })
 }
 
+/// `POST /api/v1/default-copies`
+pub(crate) async fn default_copies(State(shared): State<Shared>, body: Bytes) -> Response {
+    let api::DefaultCopies { copies } = match parsed(&body) {
+        Ok(wanted) => wanted,
+        Err(cause) => return bad_body(&cause),
+    };
+    let catalog = shared.node.catalog();
+    if catalog.router().member_name().is_none() {
+        return json(StatusCode::CONFLICT, &no_cluster());
+    }
+    match async { catalog.default_copies().choose(copies.parse()?).await }.await {
+        Ok(kept) => {
+            let listed = |LocalKeys { database, node, .. }| api::LocalKeys { database, node };
+            let local_databases = kept.into_iter().map(listed).collect();
+            json(StatusCode::OK, &api::DefaultCopiesChosen { copies, local_databases })
+        }
+        Err(cause) => refusal(&cause.into()),
+    }
+}
+
 /// `POST /api/v1/leave`
-pub(crate) async fn leave(State(shared): State<Shared>) -> Response {
-    let name = shared.node.name().to_owned();
-    answer(shared.node.remove_member(None).await, name)
+pub(crate) async fn leave(State(shared): State<Shared>, body: Bytes) -> Response {
+    match parsed(&body) {
+        Ok(request) => answer(shared.node.leave(request).await, shared.node.name().to_owned()),
+        Err(cause) => bad_body(&cause),
+    }
 }
 
 /// `POST /api/v1/start-leave`
-pub(crate) async fn start_leave(State(shared): State<Shared>) -> Response {
-    match shared.node.start_leave().await {
+pub(crate) async fn start_leave(State(shared): State<Shared>, body: Bytes) -> Response {
+    let request = match parsed(&body) {
+        Ok(request) => request,
+        Err(cause) => return bad_body(&cause),
+    };
+    match shared.node.start_leave(request).await {
         Ok(job) => json(StatusCode::OK, &api::LeaveStarted { name: shared.node.name().to_owned(), job }),
         Err(refused) => json(StatusCode::CONFLICT, &refused),
     }
@@ -53,7 +81,7 @@ pub(crate) async fn start_leave(State(shared): State<Shared>) -> Response {
 
 /// `POST /api/v1/nodes/NAME/forget`
 pub(crate) async fn forget(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
-    answer(shared.node.remove_member(Some(name.clone())).await, name)
+    answer(shared.node.forget(name.clone()).await, name)
 }
 
 /// `GET /api/v1/placement`

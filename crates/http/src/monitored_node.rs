@@ -240,13 +240,18 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Err(no_cluster())
     }
 
-    /// Removes a member from the cluster: this node (`None`), or a named node that is permanently lost.
-    fn remove_member(&self, _name: Option<String>) -> MemberRemoval {
+    /// Removes this node from the cluster.
+    fn leave(&self, _request: crate::api::Leave) -> MemberRemoval {
+        Box::pin(std::future::ready(Err(no_cluster())))
+    }
+
+    /// Removes a node that is permanently lost.
+    fn forget(&self, _name: String) -> MemberRemoval {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
     /// Starts a job that removes this node from the cluster, and returns its ID.
-    fn start_leave(&self) -> ClusterFuture<u64> {
+    fn start_leave(&self, _request: crate::api::Leave) -> ClusterFuture<u64> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 

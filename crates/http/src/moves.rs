@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::access::Caller;
-use crate::api::{ActionState, AuditEntry, ErrorCode, Failure, NewCopy};
+use crate::api::{ActionState, AuditEntry, ErrorCode, Failure, Leave, NewCopy};
 use crate::backups::{bad_body, parsed};
 use crate::console::ConnectionOrigin;
 use crate::monitored_node::MonitoredNode;
@@ -22,6 +22,8 @@ use crate::route::{Shared, json};
 
 /// How long this node may take to learn that the removed node has left.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(1);
+/// The argument of the query `leave?` that stands for [`Leave::accept_data_loss`].
+const ACCEPTS_LOSS: &str = "accept-data-loss";
 
 /// `POST /api/v1/tables/NAME/copies`
 pub(crate) async fn copy(
@@ -53,11 +55,22 @@ pub(crate) async fn remove_node(
     Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
+    body: Bytes,
 ) -> Response {
+    let query = match parsed(&body) {
+        Ok(Leave { accept_data_loss }) => {
+            if accept_data_loss {
+                ACCEPTS_LOSS
+            } else {
+                ""
+            }
+        }
+        Err(cause) => return bad_body(&cause),
+    };
     let (node, what) = (shared.node.clone(), format!("remove {name}"));
     let work = async move {
         loop {
-            match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
+            match peers::ask(node.clone(), &name, format!("leave?{query}")).await {
                 // The node is still moving its tables. It has already waited before replying, so retry
                 // without a delay.
                 Err(failure) if failure.code() == Some(ErrorCode::Moving) => {}
@@ -75,8 +88,8 @@ pub(crate) async fn remove_node(
 
 /// Handles the query `leave?`, which asks this node to leave the cluster. The node continues to leave even if
 /// the link to the requesting node closes.
-pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String, Failure> {
-    tokio::spawn(node.remove_member(None))
+pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>, query: &str) -> Result<String, Failure> {
+    tokio::spawn(node.leave(Leave { accept_data_loss: query == ACCEPTS_LOSS }))
         .await
         .unwrap_or_else(|_| Err(interrupted()))
         .map(|()| "{}".to_owned())

@@ -34,7 +34,7 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
             return processes::answer_one(&*node, about, word == "process-state").await;
         }
         "end-process" => return processes::answer_end(&*node, about).await,
-        "leave" => return moves::answer_leave(node).await,
+        "leave" => return moves::answer_leave(node, about).await,
         "cancel-change" => return changes::answer_cancel(&*node, about).await,
         _ => {}
     }

@@ -45,7 +45,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         cut_inbound: unreachable.iter().filter(|of| of.is_cut_inbound).map(|of| of.name.clone()).collect(),
         heard: unreachable.iter().filter(|of| of.is_heard).map(|of| of.name.clone()).collect(),
         unreachable: Some(unreachable.into_iter().map(|of| of.name).collect()),
-        default_copies: catalog.default_copies().map(ToString::to_string),
+        default_copies: catalog.default_copies().get().as_ref().map(ToString::to_string),
         changes: crate::changes::shown(catalog),
         protected: node.is_protected(),
         resp: node.resp_address(),

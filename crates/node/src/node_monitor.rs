@@ -10,8 +10,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use mnemon_api::{
-    Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Replication, SlowOperation,
-    Split,
+    Alarm, Client, CutOff, Failure, GlobalName, Group, Leave, ProcessGroup, Recovery, Replication,
+    SlowOperation, Split,
 };
 use mnemon_backup::Backups;
 use mnemon_cluster::ClusterStatus;
@@ -300,16 +300,14 @@ impl MonitoredNode for NodeMonitor {
         self.cluster.as_ref().ok_or_else(no_cluster)?.cut_off(cut)
     }
 
-    fn remove_member(&self, name: Option<String>) -> MemberRemoval {
-        let Some(cluster) = self.cluster.clone() else {
-            return Box::pin(std::future::ready(Err(no_cluster())));
-        };
-        Box::pin(async move {
-            match name {
-                None => cluster.leave().await,
-                Some(name) => cluster.forget(&name).await,
-            }
-        })
+    fn leave(&self, request: Leave) -> MemberRemoval {
+        let cluster = self.cluster.clone();
+        Box::pin(async move { cluster.ok_or_else(no_cluster)?.leave(request).await })
+    }
+
+    fn forget(&self, name: String) -> MemberRemoval {
+        let cluster = self.cluster.clone();
+        Box::pin(async move { cluster.ok_or_else(no_cluster)?.forget(&name).await })
     }
 
     fn acknowledge_loss(&self, subject: String) -> ClusterFuture<bool> {
@@ -317,9 +315,9 @@ impl MonitoredNode for NodeMonitor {
         Box::pin(async move { cluster.acknowledge_loss(&subject).await })
     }
 
-    fn start_leave(&self) -> ClusterFuture<u64> {
+    fn start_leave(&self, request: Leave) -> ClusterFuture<u64> {
         let cluster = self.cluster.clone();
-        Box::pin(async move { cluster.ok_or_else(no_cluster)?.start_leave().await })
+        Box::pin(async move { cluster.ok_or_else(no_cluster)?.start_leave(request).await })
     }
 
     fn placement(&self) -> Vec<Group> {

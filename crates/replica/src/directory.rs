@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
 use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::default_copies::DefaultCopies;
 use crate::entry::encode;
 use crate::error::GroupError;
 use crate::failover::Failover;
@@ -80,11 +80,9 @@ impl SnapshotMeta {
         let sources: BTreeMap<u32, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.sources)).collect();
         bytes.extend(encode(&sources)?);
-        // Only the main group knows the level.
-        if self.machine.level >= FormatLevel::FAILOVER || self.machine.has_forgotten_members {
-            bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
-            bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
-        }
+        bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
+        bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
+        bytes.extend(encode(&self.machine.default_copies)?);
         Ok(bytes)
     }
 
@@ -122,6 +120,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     let mut sources: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     let mut failovers: BTreeMap<u32, Failover> = take_or_default(&mut rest)?;
     (machine.losses, machine.has_forgotten_members) = take_or_default(&mut rest)?;
+    machine.default_copies = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
         placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();
@@ -214,8 +213,37 @@ impl GroupDirectory {
         members: &[Member],
         store: &Store,
     ) -> Result<(), GroupError> {
-        let machine = StateMachine::with_members(group, members);
-        let numbers: Vec<u64> = members.iter().map(|member| member.number).collect();
+        self.found_with(
+            StateMachine::with_members(group, members),
+            Membership { cluster, member: own },
+            store,
+        )
+    }
+
+    /// Founds the main group of a new cluster. The default placement is in its first snapshot, so the cluster has it
+    /// at any format level.
+    ///
+    /// # Errors
+    /// `Disc`; `AlreadyMember`.
+    pub fn found_cluster(
+        &mut self,
+        cluster: u128,
+        founder: &Member,
+        placement: String,
+        store: &Store,
+    ) -> Result<(), GroupError> {
+        let mut machine = StateMachine::with_members(0, std::slice::from_ref(founder));
+        machine.default_copies = Some(DefaultCopies { placement, last_member: 0 });
+        self.found_with(machine, Membership { cluster, member: founder.number }, store)
+    }
+
+    fn found_with(
+        &mut self,
+        machine: StateMachine,
+        Membership { cluster, member: own }: Membership,
+        store: &Store,
+    ) -> Result<(), GroupError> {
+        let numbers = Vec::from_iter(machine.members.keys().copied());
         self.begin(SnapshotMeta {
             format: FORMAT,
             cluster,

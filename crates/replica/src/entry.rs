@@ -106,6 +106,8 @@ pub(crate) enum Body<'a> {
     Loss(LossChange),
     /// Deletes the proposal numbers of removed members, whose proposals are ignored from then on.
     ForgetRemoved,
+    /// Sets the default placement.
+    DefaultCopies(String),
 }
 
 /// A step of a job in the main group. Only append variants.

@@ -13,6 +13,7 @@
 
 mod acknowledgements;
 mod clock;
+mod default_copies;
 mod directory;
 mod encoded_body;
 mod engine;
@@ -52,6 +53,7 @@ mod wire;
 mod write_hold;
 
 pub use clock::GroupClock;
+pub use default_copies::DefaultCopies;
 pub use directory::{GroupDirectory, Membership};
 pub use engine::Links;
 pub use error::GroupError;

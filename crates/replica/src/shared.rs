@@ -10,6 +10,7 @@ use mnemon_store::{SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::default_copies::DefaultCopies;
 use crate::engine::Refusal;
 use crate::entry::Proposer;
 use crate::lease::Lease;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) unfinished: Mutex<Vec<(Unfinished, TableIds)>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     pub(crate) losses: watch::Sender<Losses>,
+    pub(crate) default_copies: watch::Sender<Option<DefaultCopies>>,
     /// See [`StateMachine::removed_proposers`].
     pub(crate) removed_proposers: AtomicUsize,
     /// An incrementally updated copy of the state machine's names.
@@ -106,6 +108,7 @@ impl Shared {
             unfinished: Mutex::default(),
             groups: watch::Sender::default(),
             losses: watch::Sender::default(),
+            default_copies: watch::Sender::default(),
             removed_proposers: AtomicUsize::new(0),
             names: watch::Sender::default(),
             jobs: watch::Sender::default(),
@@ -156,6 +159,7 @@ impl Shared {
         machine.transactions.list_unfinished(&mut self.unfinished.lock());
         note(&self.groups, &machine.groups.placed);
         note(&self.losses, &machine.losses);
+        note(&self.default_copies, &machine.default_copies);
         self.removed_proposers.store(machine.removed_proposers(), Ordering::Relaxed);
     }
 

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::watch;
 
+use crate::default_copies::DefaultCopies;
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
 use crate::losses::Losses;
 use crate::members::Member;
@@ -85,9 +86,12 @@ pub(crate) struct StateMachine {
     /// Main group only: the unacknowledged losses. Snapshots store them after the groups' failovers.
     #[serde(skip)]
     pub(crate) losses: Losses,
-    /// Whether `applied` may lack removed members. Snapshots store this last.
+    /// Whether `applied` may lack removed members. Snapshots store this after the losses.
     #[serde(skip)]
     pub(crate) has_forgotten_members: bool,
+    /// Main group only: the default placement. Snapshots store it after `has_forgotten_members`.
+    #[serde(skip)]
+    pub(crate) default_copies: Option<DefaultCopies>,
 }
 
 /// A table that is reserved but not yet open.
@@ -298,6 +302,10 @@ impl StateMachine {
             Body::Nothing => Answer::Schema(Ok(())),
             Body::Loss(change) => {
                 self.losses.apply(index, change);
+                Answer::Schema(Ok(()))
+            }
+            Body::DefaultCopies(placement) => {
+                self.default_copies = Some(DefaultCopies { placement, last_member: self.last_member });
                 Answer::Schema(Ok(()))
             }
             Body::ForgetRemoved => {

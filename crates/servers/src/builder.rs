@@ -33,7 +33,7 @@ impl<S: Server> Builder<S> {
         }
     }
 
-    /// The nodes that store new tables. Default: the node's `default_copies` if that is set. Otherwise all nodes of a
+    /// The nodes that store new tables. Default: the cluster's default placement. If that is local, all nodes of a
     /// cluster that has up to three, and three nodes of a larger one.
     pub fn copies(mut self, placement: Placement) -> Self {
         self.copies = Some(placement);
@@ -153,10 +153,13 @@ fn default_placement(node: &Node, configured: &Placement) -> Placement {
 
 /// Without a `placement`, the table keeps the placement and storage that it has.
 fn placed<T>(node: &Node, table: TableBuilder<T>, placement: Option<Placement>) -> TableBuilder<T> {
-    match placement {
-        Some(placement) if node.has_data_directory() => table.copies(placement).disc(Durability::Commit),
-        Some(placement) => table.copies(placement),
-        None => table,
+    let Some(placement) = placement else { return table };
+    let table = if node.has_data_directory() { table.disc(Durability::Commit) } else { table };
+    // The tables of a standalone node are not meant to stay local if it enters a cluster.
+    if placement == Placement::Local && node.cluster().is_standalone() {
+        table
+    } else {
+        table.copies(placement)
     }
 }
 

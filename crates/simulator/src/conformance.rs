@@ -46,6 +46,7 @@ impl Scenario {
             group_slots: None,
             skips_deduplication: false,
             has_workers: false,
+            shares_databases: false,
             think_ms: 1,
             burst_ms: 0,
             initial_rows: 0,

@@ -115,6 +115,7 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         // Simulated time stands still while a task polls.
         .busy_poll(Duration::ZERO)
         .load_in_background(true);
+    let builder = if settings.shares_databases { builder } else { builder.default_copies(Placement::Local) };
     match expect {
         Some(nodes) => builder.expect(nodes).start().await,
         None => builder.start().await,

@@ -66,6 +66,10 @@ pub struct Settings {
     /// Whether each node has two I/O threads, and therefore workers with their own connections.
     #[serde(default)]
     pub has_workers: bool,
+    /// Whether the cluster has the usual default placement, so that its databases start on all nodes. Otherwise they
+    /// start local.
+    #[serde(default)]
+    pub shares_databases: bool,
     /// Whether durable servers keep no replies, which their checks must notice.
     #[serde(default)]
     pub skips_deduplication: bool,

@@ -6,6 +6,7 @@
 mod allocator;
 mod alter;
 mod backup;
+mod default_copies;
 mod jobs;
 mod lifecycle;
 mod migration;
@@ -18,6 +19,7 @@ pub use alter::storage::StorageController;
 pub use backup::bulk_load::BulkLoad;
 pub use backup::cut::{Cut, CutRows, CutTable};
 pub use backup::snapshot::{CatalogSnapshot, Pages, TableSnapshot};
+pub use default_copies::{DefaultCopies, LocalKeys};
 pub use jobs::changes::TableChange;
 pub use migration::copy_change::CopyChange;
 pub use migration::{LayoutChange, RestoreInto, RowReplacement};

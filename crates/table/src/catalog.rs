@@ -20,7 +20,7 @@ use mnemon_store::{Clock, ClockStatus, LocalReplica, Recovered, Replica, Store, 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, DefaultCopies};
 use crate::backup_handler::BackupHandlerCell;
 use crate::boxed::Boxed;
 use crate::diagnostics::Diagnostics;
@@ -29,7 +29,7 @@ use crate::directory::{
 };
 use crate::error::TableError;
 use crate::router::Router;
-use crate::schema::{Placement, SchemaBuilder, Storage};
+use crate::schema::{SchemaBuilder, Storage};
 use crate::table::Table;
 use loading::Loads;
 
@@ -253,20 +253,15 @@ impl Catalog {
         self.local.make_databases()
     }
 
-    /// Returns a schema builder preset with this node's default storage, durability and placement.
+    /// Returns a schema builder preset with this node's default storage and durability, and its cluster's default placement.
     pub fn schema(&self, name: impl Into<String>) -> SchemaBuilder {
-        self.local.schema(name)
+        self.local.schema(name).default_placement(self.default_copies().get())
     }
 
-    /// Sets the default placement of new RAM-and-disk tables. Only the first call has an effect.
-    pub fn set_default_placement(&self, placement: Placement) {
-        self.local.set_default_placement(placement);
-    }
-
-    /// The default placement, unless it is local.
+    /// The placement of tables that do not set one.
     #[must_use]
-    pub fn default_copies(&self) -> Option<&Placement> {
-        self.local.default_copies()
+    pub fn default_copies(&self) -> DefaultCopies<'_> {
+        DefaultCopies::new(&self.admin)
     }
 
     /// Whether this node supports the given storage.

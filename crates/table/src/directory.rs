@@ -224,6 +224,29 @@ impl Directory {
         tables
     }
 
+    /// The tables and databases that only this node has, with their numbers of rows. Databases come first.
+    fn local_tables(&self) -> impl Iterator<Item = (&Arc<Table>, usize)> {
+        let local =
+            self.handles().filter(|table| !table.is_shared() && self.group_of(&table.name()).is_none());
+        local.map(|table| (table, table.here().map_or(0, LocalTable::size)))
+    }
+
+    /// The names and sizes of the local tables and databases that are not [declared](crate::schema::Schema::is_declared_local)
+    /// local. Databases come first, in the order of their numbers.
+    #[must_use]
+    pub fn undeclared_local_tables(&self) -> Vec<(String, usize)> {
+        let undeclared = self.local_tables().filter(|(table, _)| !table.schema().is_declared_local());
+        let mut tables = Vec::from_iter(undeclared.map(|(table, rows)| (table.name(), rows)));
+        tables.sort_by_cached_key(|(name, _)| (database_number(name).unwrap_or(DATABASES), name.clone()));
+        tables
+    }
+
+    /// Whether a database has keys that only this node has.
+    #[must_use]
+    pub fn has_local_keys(&self) -> bool {
+        self.local_tables().any(|(table, rows)| rows > 0 && table.is_database())
+    }
+
     /// The handle of a replica on this node.
     pub(crate) fn table_with_id(&self, id: TableId) -> Option<Arc<Table>> {
         self.tables().iter().map(Table::newest_handle).find(|table| table.was_created_for(id))

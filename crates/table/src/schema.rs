@@ -194,6 +194,17 @@ impl Schema {
         *self.placement() == Placement::All && self.storage() == Storage::Disc
     }
 
+    /// Whether [`Placement::Local`] was requested for the table. A table that is local by default may hold data that
+    /// its users take for shared.
+    pub fn is_declared_local(&self) -> bool {
+        self.0.is_declared_local
+    }
+
+    /// Whether the schema was built before the node knew the default placement that it needs.
+    pub(crate) fn lacks_placement(&self) -> bool {
+        self.0.lacks_placement
+    }
+
     /// The default time to live of a row, measured from its last write.
     pub fn ttl_ms(&self) -> Option<u64> {
         self.0.ttl_ms

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_http::api::{ErrorCode, Failure, LeaveStarted, LetGo, Status};
+use mnemon_http::api::{ErrorCode, Failure, Leave, LeaveStarted, LetGo, Status};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -26,8 +26,13 @@ struct NotLeaving {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) -> Result<(), CliError> {
-    let gone = if if_scaled_down { leave_if_scaled_down(target)? } else { Ok(leave(target)?) };
+pub(super) fn run(
+    request: Leave,
+    if_scaled_down: bool,
+    Options { output, target }: &Options,
+) -> Result<(), CliError> {
+    let gone =
+        if if_scaled_down { leave_if_scaled_down(target, request)? } else { Ok(leave(target, request)?) };
     let gone = match gone {
         Ok(gone) => gone,
         Err(stays) => {
@@ -43,8 +48,9 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn start(Options { output, target }: &Options) -> Result<(), CliError> {
-    let started: LeaveStarted = target.decode_response(&target.post("/api/v1/start-leave", b"{}")?)?;
+pub(super) fn start(request: Leave, Options { output, target }: &Options) -> Result<(), CliError> {
+    let started: LeaveStarted =
+        target.decode_response(&target.post("/api/v1/start-leave", &body(request))?)?;
     show(*output, &started, |LeaveStarted { name, job }| {
         format!(
             "{name} is leaving in job {job}; follow it with `mnemon ctl changes --follow` on another node, or stop it \
@@ -54,11 +60,16 @@ pub(super) fn start(Options { output, target }: &Options) -> Result<(), CliError
     Ok(())
 }
 
+fn body(request: Leave) -> Vec<u8> {
+    // Serializing a flag cannot fail.
+    serde_json::to_vec(&request).unwrap_or_default()
+}
+
 /// Makes a node leave, and waits without a deadline for its tables to move to other nodes.
-fn leave(target: &Target) -> Result<LetGo, CliError> {
+fn leave(target: &Target, request: Leave) -> Result<LetGo, CliError> {
     let mut last_message = String::new();
     loop {
-        let said = target.post("/api/v1/leave", b"{}")?;
+        let said = target.post("/api/v1/leave", &body(request))?;
         let Some(moving) = serde_json::from_str::<Failure>(&said.text)
             .ok()
             .filter(|refused| refused.code() == Some(ErrorCode::Moving))
@@ -74,7 +85,7 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
 /// Makes the node leave if its pod was scaled down. No operator is there to retry, so transient errors are
 /// retried for a while: the node may still be joining, several nodes may be leaving at once, and Kubernetes
 /// may be busy.
-fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, NotLeaving>, CliError> {
+fn leave_if_scaled_down(target: &Target, request: Leave) -> Result<Result<LetGo, NotLeaving>, CliError> {
     let until = Instant::now() + LEAVE_TIMEOUT;
     // Honour the pod's stop delay: services keep routing clients to it briefly, and a node that has left
     // cannot serve them.
@@ -93,7 +104,7 @@ fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, NotLeaving>, Cl
                 Some(why) => Ok(Err(NotLeaving { name, why })),
                 None => {
                     std::thread::park_timeout(Duration::from_secs(stop_delay_s.take().unwrap_or(0)));
-                    leave(target).map(Ok)
+                    leave(target, request).map(Ok)
                 }
             }
         });

@@ -194,12 +194,11 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
 /// `Refused` if a table cannot be created. If that table is a new one, the tables created before it are
 /// dropped.
 fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliError> {
-    let Status { default_copies, .. } = target.read("/api/v1/status")?;
     let drop_table = |name: &str| run(target, ["T.DROP", name]);
     let exists = |planned: &&TablePlan| existing.iter().any(|name| name == planned.schema.name());
     let (old, new): (Vec<&TablePlan>, Vec<&TablePlan>) = plan.tables.iter().partition(exists);
     for (place, planned) in new.iter().enumerate() {
-        if let Err(cause) = run(target, planned.create_command(default_copies.as_deref())) {
+        if let Err(cause) = run(target, planned.create_command()) {
             for created in new.iter().take(place) {
                 // Ignore a failed drop: the creation error matters more, and a leftover empty table is
                 // harmless.
@@ -210,7 +209,7 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     }
     for planned in old {
         drop_table(planned.schema.name())?;
-        run(target, planned.create_command(default_copies.as_deref()))?;
+        run(target, planned.create_command())?;
     }
     Ok(())
 }

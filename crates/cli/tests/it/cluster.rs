@@ -14,6 +14,8 @@ use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until}
 use crate::timed_client::TimedClient;
 
 const SECRET: &str = "known to all nodes of this test";
+/// The flags for a cluster whose databases are local.
+pub(crate) const LOCAL: &[&str] = &["--default-copies", "local"];
 
 /// A cluster of processes, each with a directory of its own.
 pub(crate) struct Cluster {
@@ -247,7 +249,7 @@ fn any_of_three_nodes_may_be_killed_and_has_everything_when_it_is_back() {
 
 #[test]
 fn replicating_a_database_never_hides_local_rows() {
-    let mut cluster = Cluster::found("placed_database", &[]);
+    let mut cluster = Cluster::found("placed_database", LOCAL);
     cluster.join();
     let (mut one, mut other) = (cluster.client(0), cluster.client(1));
     ask::<()>(&mut one, &["SET", "greeting", "hello"]).unwrap();
@@ -358,7 +360,7 @@ fn a_node_leaves_gracefully_and_a_lost_node_is_forgotten() {
 
 #[test]
 fn clients_of_all_nodes_share_databases_and_messages() {
-    let mut cluster = Cluster::found("shared_databases", &["--default-copies", "all"]);
+    let mut cluster = Cluster::found("shared_databases", &[]);
     cluster.join();
     cluster.join();
     let (mut one, mut other) = (cluster.client(0), cluster.client(1));

@@ -114,7 +114,7 @@ fn back_up_under_load(cluster: &Cluster) -> u64 {
 
 #[test]
 fn five_nodes_with_every_placement_are_restored_into_three_and_into_one() {
-    let (old, directory) = (cluster("cluster-backup-old", 5, &[]), place("cluster-backup"));
+    let (old, directory) = (cluster("cluster-backup-old", 5, crate::cluster::LOCAL), place("cluster-backup"));
     let (mut client, mut shared) = (old.client(0), Vec::new());
     for (number, (layout, copies)) in LAYOUTS.into_iter().enumerate() {
         for table in [format!("t{number}"), format!("db{number}")] {

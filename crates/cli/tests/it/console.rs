@@ -300,7 +300,7 @@ pub(crate) fn is_audited(node: &Running, what: &str, result: &str) -> bool {
 
 /// Three nodes that have run these commands.
 fn three_nodes(name: &str, commands: &[&str]) -> Cluster {
-    let mut cluster = Cluster::found(name, &[]);
+    let mut cluster = Cluster::found(name, crate::cluster::LOCAL);
     cluster.join();
     cluster.join();
     wait_until(|| list(cluster.node(0), "nodes", "nodes").iter().all(|node| node["role"] != "follower"));

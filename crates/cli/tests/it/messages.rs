@@ -5,42 +5,15 @@ use std::path::{Path, PathBuf};
 
 use redis::cmd;
 
-use crate::cluster::{Cluster, is_ready};
+use crate::cluster::Cluster;
 use crate::crash::connect;
 use crate::data::place;
-use crate::process::{Running, binary, binary_on, finished, wait_until};
+use crate::process::{Running, binary, binary_on, finished};
 use crate::repair::damage;
 use crate::tidy::rust_files;
 
-fn run(cluster: &Cluster, command: &str) {
-    let words: Vec<&str> = command.split(' ').collect();
-    cmd(words[0]).arg(&words[1..]).exec(&mut cluster.client(0)).expect(command);
-}
-
 fn lines_with<'l>(log: &'l str, part: &str) -> Vec<&'l str> {
     log.lines().filter(|line| line.contains(part)).collect()
-}
-
-#[test]
-fn a_clustered_node_lists_its_local_databases_once() {
-    let mut cluster = Cluster::found("local-databases", &[]);
-    wait_until(|| is_ready(cluster.node(0)));
-    run(&cluster, "T.PLACE db0 COPIES all");
-    run(&cluster, "T.PLACE db2 COPIES n1");
-    run(&cluster, "T.PLACE db3 PARTITIONS 2 COPIES 1 STORAGE ram");
-    run(&cluster, "T.PLACE db15 CONSISTENCY eventual");
-    let second = cluster.join();
-    let log = cluster.stop(second);
-    let [line] = lines_with(&log, "databases are local")[..] else { panic!("{log}") };
-    assert!(line.contains(r#""db1, db4…db14""#) && line.contains("T.PLACE db1 COPIES all"), "{line}");
-}
-
-#[test]
-fn a_node_without_local_databases_lists_none() {
-    let mut cluster = Cluster::found("no-local-databases", &["--default-copies", "all"]);
-    wait_until(|| is_ready(cluster.node(0)));
-    let log = cluster.stop(0);
-    assert!(log.contains("founded a cluster") && !log.contains("databases are local"), "{log}");
 }
 
 #[test]
@@ -103,7 +76,8 @@ fn a_lab_that_cannot_create_its_directory_names_the_path() {
 const COMMAND_FIRST: &[&str] = &[
     // Alarms, startup log lines and the replies to `mnemon ctl leave` are written for operators.
     "membership/leaving.rs",
-    "placement/local_databases.rs",
+    "placement/default_copies.rs",
+    "placement/local_data.rs",
     "health/outages.rs",
 ];
 

@@ -123,7 +123,7 @@ fn a_partitioned_database_works_from_all_nodes_and_rebalances() {
 
 #[test]
 fn transactions_and_watches_hold_within_a_partition_from_any_node() {
-    let mut cluster = Cluster::found("divided_transactions", &[]);
+    let mut cluster = Cluster::found("divided_transactions", crate::cluster::LOCAL);
     cluster.join();
     ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "PARTITIONS", "4", "COPIES", "1"]).unwrap();
     // One of the two nodes has the keys, and the other one forwards.

@@ -92,7 +92,7 @@ fn an_rdb_export_has_the_databases_of_every_placement() {
 
 #[test]
 fn an_rdb_export_refuses_to_merge_local_databases_and_keeps_the_old_file() {
-    let mut cluster = Cluster::found("rdb-conflict", &[]);
+    let mut cluster = Cluster::found("rdb-conflict", crate::cluster::LOCAL);
     cluster.join();
     for at in 0..2 {
         run::<()>(&mut cluster.client(at), "SET key 1");

@@ -37,6 +37,7 @@ impl ClusterStatus {
         alarms.extend(self.controller.loss_alarms());
         if *self.state.borrow() == State::In {
             alarms.extend(self.health.missing_rows_alarm());
+            alarms.extend(self.local_data_alarm());
         }
         if members.len() == 2 {
             alarms.push(Alarm {

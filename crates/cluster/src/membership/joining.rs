@@ -13,7 +13,7 @@ use mnemon_replica::{
 };
 use mnemon_store::{Replica as _, Store};
 use mnemon_table::schema::Placement;
-use mnemon_table::{Catalog, DATABASES, TableError};
+use mnemon_table::{Catalog, TableError};
 use tokio::sync::watch;
 
 use super::founding::is_founder;
@@ -27,7 +27,6 @@ use crate::network::discovering::{Resolved, resolved};
 use crate::network::group_links::{GroupCopy, GroupLinks, MAIN};
 use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, decode, encode};
-use crate::placement::local_databases;
 use crate::replicas::groups::GroupController;
 use crate::services::dispatcher::Dispatcher;
 
@@ -47,8 +46,6 @@ pub(crate) struct Entering {
     pub(crate) join: Vec<String>,
     /// How many nodes start together, one of which founds the cluster.
     pub(crate) expect: Option<usize>,
-    /// Placement of the databases, used if this node founds the cluster.
-    pub(crate) copies: Placement,
     pub(crate) name: String,
     pub(crate) address: String,
     pub(crate) zone: Option<String>,
@@ -75,9 +72,6 @@ pub(crate) async fn enter(mut entering: Entering) {
         }
     };
     announce(&entering.state_sender, state);
-    if *entering.state_sender.borrow() == State::In {
-        local_databases::log(&entering.catalog);
-    }
 }
 
 impl Entering {
@@ -170,11 +164,14 @@ impl Entering {
     /// Founds a cluster and returns its hash seed.
     async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
         let cluster = u128::from_be_bytes(random_uuid());
-        let members = [self.own(1)];
+        let copies = self.controller.default_copies.clone().unwrap_or(Placement::All);
         self.peers.has_cluster.store(true, Ordering::SeqCst);
         let seed = self.derive_seed(cluster);
         self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
-        self.write_when_possible(|| directory.found((cluster, 0), 1, &members, store)).await?;
+        self.write_when_possible(|| {
+            directory.found_cluster(cluster, &self.own(1), copies.to_string(), store)
+        })
+        .await?;
         tracing::info!("this node has founded a cluster");
         Ok(seed)
     }
@@ -300,24 +297,23 @@ impl Entering {
         Ok(())
     }
 
-    /// Replicates the databases, but only while the founder is the sole member. Another node might already
-    /// have keys in its local databases.
+    /// Replicates the databases of a new cluster, unless its default is local. This needs the founder to be the sole
+    /// member, because another node might already have keys in its local databases.
     async fn place_databases(&self, member: &RaftReplica) -> Result<(), String> {
-        let is_founder = member.membership().member == 1 && member.status().borrow().members.len() == 1;
-        if !is_founder || self.copies == Placement::Local {
+        let is_new = member.status().borrow().last_member == 1
+            && member.default_copies().is_some_and(|stored| stored.last_member == 0);
+        let default_copies = self.catalog.default_copies();
+        if !is_new || default_copies.get() == Some(Placement::Local) {
             return Ok(());
         }
-        for number in 0..DATABASES {
-            let name = format!("db{number}");
-            while let Err(cause) = self.catalog.admin().place_table(&name, self.copies.clone()).await {
-                // A full disk causes both kinds of error. Placing a database twice is harmless.
-                let is_transient = cause.is_retryable() || matches!(cause, TableError::OutcomeUnknown(_));
-                let cause = format!("cannot replicate {name} to all nodes: {cause}");
-                if !is_transient || member.closed().is_some() {
-                    return Err(cause);
-                }
-                self.wait_to_retry(cause).await;
+        while let Err(cause) = default_copies.share_databases().await {
+            // A full disk causes both kinds of error.
+            let is_transient = cause.is_retryable() || matches!(cause, TableError::OutcomeUnknown(_));
+            let cause = format!("cannot replicate the databases to all nodes: {cause}");
+            if !is_transient || member.closed().is_some() {
+                return Err(cause);
             }
+            self.wait_to_retry(cause).await;
         }
         Ok(())
     }

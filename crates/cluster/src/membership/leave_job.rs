@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::FusedFuture as _;
-use mnemon_api::{ErrorCode, Failure};
+use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_control::{
     AttemptId, FormatLevel, Job, JobChange, JobLog, JobReply, JobSpec, Jobs, Verdict, run_attempt,
 };
@@ -50,13 +50,14 @@ impl GroupController {
 
 impl ClusterStatus {
     /// Submits the job that removes this node, unless it exists. Returns its ID.
-    pub async fn start_leave(&self) -> Result<u64, Failure> {
+    pub async fn start_leave(&self, request: Leave) -> Result<u64, Failure> {
         let (main, own) = (self.present()?, self.peers.own());
         main.read().await.map_err(|cause| not_committed(&cause))?;
         if let Some(job) = main.jobs().borrow().unfinished().find(|job| leaving_node(job) == Some(own)) {
             return Ok(job.id.0);
         }
         self.check_may_leave(&main)?;
+        self.check_no_local_rows(request)?;
         format_level::require(&self.peers, &main, FormatLevel::RESUMED_JOBS).await.map_err(|cause| {
             match cause {
                 TableError::NeedsUpgrade { .. } => refused("ERR", cause.to_string()),

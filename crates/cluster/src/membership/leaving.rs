@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use mnemon_api::{ErrorCode, Failure};
+use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, Status};
 use mnemon_store::{SchemaJob, StoreError};
@@ -124,9 +124,14 @@ impl ClusterStatus {
     }
 
     /// Runs one round of a leave that lapses unless the caller repeats it. `leave_job.rs` needs no caller.
-    pub async fn leave(&self) -> Result<(), Failure> {
+    pub async fn leave(&self, request: Leave) -> Result<(), Failure> {
         let (leaving, own) = (&self.controller.leavers.leaving, self.peers.own());
-        let Err(failure) = self.announce_and_leave().await else { return Ok(()) };
+        let round = async {
+            self.check_may_leave(&*self.present()?)?;
+            self.check_no_local_rows(request)?;
+            self.announce_and_leave().await
+        };
+        let Err(failure) = round.await else { return Ok(()) };
         // After a refusal, the balancer must not go on taking this node's partitions.
         if !matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::OutcomeUnknown)) && leaving.has(own)
         {

@@ -203,6 +203,17 @@ async fn wait_for_replicas(controller: &GroupController, group: u32, placed: &Pl
 }
 
 impl GroupAllocator for ClusterTables {
+    fn store_default_copies(&self, placement: &Placement) -> Placing<()> {
+        let (main, placement) = (self.controller.copies.get(MAIN), placement.to_string());
+        Box::pin(async move {
+            let main = main.ok_or(StoreError::Closed)?.member;
+            main.set_default_copies(placement).await?;
+            // The caller may create a table on another node next.
+            main.copied(None, Some(SETTLE_WITHIN)).await;
+            Ok(())
+        })
+    }
+
     fn group(&self, table: &str, placement: &Placement, storage: Storage) -> Placing<GroupPlace> {
         let this = Self { controller: self.controller.clone() };
         let (table, placement) = (table.to_owned(), placement.clone());

@@ -11,6 +11,7 @@ use mnemon_table::schema::{Placement, Storage};
 use mnemon_table::{ClusterView, Placing, Redundancy};
 
 use super::allocator::ClusterTables;
+use super::default_copies;
 use super::node_choice::ALL_NODES;
 use crate::membership::format_level;
 use crate::network::group_links::MAIN;
@@ -84,6 +85,12 @@ impl ClusterView for ClusterTables {
         Box::pin(async move {
             format_level::require(&peers, &main.ok_or(StoreError::Closed)?.member, level).await
         })
+    }
+
+    fn default_copies(&self) -> Placement {
+        let stored = self.controller.copies.get(MAIN).and_then(|main| default_copies::stored(&main.member));
+        // Earlier versions have followed each node's own setting.
+        stored.or_else(|| self.controller.default_copies.clone()).unwrap_or(Placement::Local)
     }
 
     fn all_nodes(&self) -> Vec<String> {

@@ -49,6 +49,8 @@ pub(crate) struct GroupController {
     /// How long a node may be absent before its partitions are reassigned.
     pub(crate) replace_after: Duration,
     pub(crate) group_slots: Option<u32>,
+    /// The setting `default_copies`.
+    pub(crate) default_copies: Option<mnemon_table::schema::Placement>,
     /// The number of nodes that start together, if this node has not been a member before.
     pub(crate) founders: Option<usize>,
     /// When this node started.

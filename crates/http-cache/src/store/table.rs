@@ -17,12 +17,12 @@ const PARTITIONS: u32 = 64;
 /// Applies the storage and placement options of a store kind.
 pub(crate) fn with_placement<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder<T> {
     match kind {
-        StoreKind::Disc => table.disc(SYNC_EVERY),
+        StoreKind::Disc => table.copies(Placement::Local).disc(SYNC_EVERY),
         StoreKind::Replicated => table.copies(Placement::All).ram(),
         StoreKind::ReplicatedDisc => table.copies(Placement::All).disc(SYNC_EVERY),
         StoreKind::Eventual => table.consistency(Consistency::Eventual),
         StoreKind::Partitioned => table.partitioned(PARTITIONS).copies(Placement::Count(1)).ram(),
-        StoreKind::Local | StoreKind::Process => table.ram(),
+        StoreKind::Local | StoreKind::Process => table.copies(Placement::Local).ram(),
     }
 }
 

@@ -6,7 +6,7 @@
 import { current } from "./alarms.js";
 import { worded } from "./chart.js";
 import { confirmed } from "./dialog.js";
-import { ask, button, bytes, el, facts, fill, may, number, seconds, table, watch } from "./page.js";
+import { Refused, ask, button, bytes, el, facts, fill, may, number, seconds, table, watch } from "./page.js";
 import { outcome } from "./placement.js";
 
 /** @type {Map<string, {status: Status, commands?: number, cpu?: number}>} */
@@ -59,14 +59,19 @@ export const RESOURCES = [
  */
 function removal({ name, state, is_this: isThis }, result) {
   const [label, verb, effects] = state === "up"
-    ? ["Remove from the cluster", "remove", "It moves its copies and partitions to the other nodes, and stops. Its clients are disconnected, and its local tables are not moved."]
+    ? ["Remove from the cluster", "remove", "It moves its copies and partitions to the other nodes, and stops. Its clients are disconnected."]
     : ["Forget", "forget", "It loses its vote and its copies, and can join again only as a new node. Do this only if it is permanently lost."];
   return button(label, async () => {
     const hint = isThis ? " It serves this page, so you will need the console of another node." : "";
     if (!await confirmed(`Remove ${name} from the cluster permanently? ${effects}${hint}`, label)) return;
     result.textContent = `Removing ${name}…`;
-    const reply = await ask(`nodes/${encodeURIComponent(name)}/${verb}`, {}).finally(() => fill(result));
-    result.textContent = outcome({ ended: true, ...reply });
+    const path = `nodes/${encodeURIComponent(name)}/${verb}`;
+    const reply = await ask(path, {}).catch(async (/** @type {unknown} */ refusal) => {
+      if (!(refusal instanceof Refused) || refusal.word !== "LOCALDATA") throw refusal;
+      const isAccepted = await confirmed(`${name} ${refusal.message}.`, "Remove and lose these rows");
+      return isAccepted ? ask(path, { accept_data_loss: true }) : null;
+    }).finally(() => fill(result));
+    if (reply) result.textContent = outcome({ ended: true, ...reply });
   }, { class: "risky" });
 }
 

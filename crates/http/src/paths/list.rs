@@ -228,6 +228,7 @@ fn cluster_routes() -> Vec<Entry> {
             .answers::<LetGo>(),
         act("/api/v1/nodes/{name}/remove", Admin, "", moves::remove_node)
             .with_summary("Removes a running node: it moves its copies to other nodes, leaves the cluster and stops.")
+            .request_body::<api::Leave>()
             .answers::<api::ActionState>(),
         act("/api/v1/nodes/{name}/drain", Admin, "", moves::remove_node)
             .with_summary("A deprecated name of `remove`.")
@@ -235,11 +236,17 @@ fn cluster_routes() -> Vec<Entry> {
         show("/api/v1/cluster", Viewer, cluster::report)
             .with_summary("For each reachable node: its version, its table changes and the nodes that it cannot reach.")
             .answers::<api::ClusterReport>(),
+        act("/api/v1/default-copies", Admin, "choose the default placement", cluster::default_copies)
+            .with_summary("Sets the placement of new tables. Unless it is `local`, also replicates the empty local databases.")
+            .request_body::<api::DefaultCopies>()
+            .answers::<api::DefaultCopiesChosen>(),
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
             .with_summary("Makes this node leave its cluster and stop.")
+            .request_body::<api::Leave>()
             .answers::<LetGo>(),
         act("/api/v1/start-leave", Admin, "start to leave the cluster", cluster::start_leave)
             .with_summary("Starts a job that makes this node leave its cluster and stop.")
+            .request_body::<api::Leave>()
             .answers::<api::LeaveStarted>(),
         show("/api/v1/rolling-restart", Viewer, rolling_restart::guide)
             .with_summary("Which node to restart next, and whether that is safe now.")

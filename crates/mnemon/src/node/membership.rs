@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Node, NodeBuilder};
-use crate::{MembershipError, Placement};
+use crate::audit::audited;
+use crate::{Error, MembershipError, Placement};
 
 impl NodeBuilder {
     /// Makes the node a cluster member that listens for other nodes on this address. Tables created with
@@ -112,9 +113,9 @@ impl NodeBuilder {
         Self(self.0.accepted_secret(secret))
     }
 
-    /// The placement of RAM-and-disk tables that are created without
-    /// [`TableBuilder::copies`](crate::TableBuilder::copies). If this node creates the cluster,
-    /// [`Placement::All`] also applies to `db0`…`db15`. Default: local to each node.
+    /// The placement of tables that are created without [`TableBuilder::copies`](crate::TableBuilder::copies). Unless it
+    /// is [`Placement::Local`], `db0`…`db15` are on all nodes. The cluster stores its default, so this applies only if it
+    /// has none yet; [`Node::set_default_copies`] changes it. Default: [`Placement::All`] for a new cluster.
     pub fn default_copies(self, placement: Placement) -> Self {
         Self(self.0.default_copies(placement))
     }
@@ -169,10 +170,32 @@ impl Node {
     /// [`shutdown`](Self::shutdown) afterwards, which deletes the local replicas.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`] for the last node, or if a table was placed on this node alone;
+    /// [`MembershipError::Refused`] for the last node, if a table was placed on this node alone, or if a
+    /// table has rows and is local without [`Placement::Local`] having been requested;
     /// [`MembershipError::Unavailable`] if the remaining nodes would have no quorum.
     pub async fn leave(&self) -> Result<(), MembershipError> {
-        self.0.lifecycle.upgrade().ok_or(MembershipError::NoCluster)?.leave().await
+        self.0.lifecycle.upgrade().ok_or(MembershipError::NoCluster)?.leave(false).await
+    }
+
+    /// Like [`leave`](Self::leave), although the cluster loses the rows of this node's local tables.
+    ///
+    /// # Errors
+    /// The other errors of `leave`.
+    pub async fn leave_accepting_data_loss(&self) -> Result<(), MembershipError> {
+        self.0.lifecycle.upgrade().ok_or(MembershipError::NoCluster)?.leave(true).await
+    }
+
+    /// Sets the placement of new tables for the whole cluster. Unless it is [`Placement::Local`], also replicates the
+    /// local databases that are empty on all nodes, and returns the names of those that have keys.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] outside a cluster; [`Error::BadSchema`] for named nodes; [`Error::NeedsUpgrade`] below
+    /// format level 19; [`Error::NoQuorum`], also if a node that may have keys is down.
+    pub async fn set_default_copies(&self, placement: Placement) -> Result<Vec<String>, Error> {
+        let (catalog, subject) = (&self.0.catalog, placement.to_string());
+        let chosen = catalog.default_copies().choose(placement);
+        let kept = audited(catalog, "set_default_copies", &subject, chosen).await?;
+        Ok(kept.into_iter().map(|kept| kept.database).collect())
     }
 
     /// Simulates a network split from exactly these nodes. Does nothing if this node has stopped.

@@ -258,8 +258,8 @@ impl<T> TableBuilder<T> {
         self.set(Setting::Storage, |schema| schema.storage(Storage::DiscOnly).durability(durability))
     }
 
-    /// Selects the nodes that store the table: only this one ([`Placement::Local`], the default), all
-    /// ([`Placement::All`]), or a subset ([`Placement::Count`], [`Placement::Nodes`]). Every node can make
+    /// Selects the nodes that store the table: all ([`Placement::All`], the usual default in a cluster), a subset
+    /// ([`Placement::Count`], [`Placement::Nodes`]), or only this one ([`Placement::Local`]). Every node can make
     /// the same [`open_or_create`](crate::Node::open_or_create) call: the first creates the table and the
     /// rest open it. By default a replicated table is stored in RAM and on disk, and a commit returns once a
     /// quorum has synced it.

@@ -94,19 +94,21 @@ impl fmt::Display for Difference {
 
 impl Setting {
     pub(super) fn compare(self, definition: &Schema, table: &Schema) -> Option<Difference> {
-        let (defined, actual) = (self.value(definition, table), self.value(table, definition));
+        // Only a local table has a choice of durability.
+        let is_local = *table.placement() == Placement::Local;
+        let (defined, actual) =
+            (self.value(definition, table, is_local), self.value(table, definition, is_local));
         (defined != actual).then_some(Difference { setting: self, defined, actual })
     }
 
     /// The part of the setting's value in `schema` that can be compared with `other`, in a canonical form.
-    fn value(self, schema: &Schema, other: &Schema) -> String {
+    fn value(self, schema: &Schema, other: &Schema, is_local: bool) -> String {
         let number =
             |number: Option<u64>| number.map_or_else(|| "none".to_owned(), |number| number.to_string());
         let sorted = |mut words: Vec<String>| {
             words.sort_unstable();
             words.join(", ")
         };
-        let are_local = [schema, other].iter().all(|of| *of.placement() == Placement::Local);
         match (self, schema.placement()) {
             (Self::Attributes, _) => {
                 let common = schema.attributes().iter().filter(|of| other.place_of(of.name()).is_some());
@@ -114,7 +116,7 @@ impl Setting {
             }
             (Self::Consistency, _) => schema.consistency().to_string(),
             (Self::LoadOrder, _) => schema.load_order().to_string(),
-            (Self::Storage, _) if are_local && schema.storage().is_on_disc() => {
+            (Self::Storage, _) if is_local && schema.storage().is_on_disc() => {
                 format!("{} with durability {}", schema.storage(), durability_text(schema.durability()))
             }
             (Self::Storage, _) => schema.storage().to_string(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_table::schema::{IndexSpec, Kind, Schema};
+use mnemon_table::schema::{IndexSpec, Kind, Placement, Schema};
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -75,6 +75,12 @@ where
         schema = remove_undeclared(catalog, definition, schema).await?;
     }
     add_indexes(catalog, definition, &schema).await?;
+    if definition.is_declared_local()
+        && *schema.placement() == Placement::Local
+        && !schema.is_declared_local()
+    {
+        catalog.admin().place_table(name, Placement::Local).await?;
+    }
     if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
         audited(catalog, "set_ttl", name, catalog.admin().change_table_ttl(name, Some(ttl))).await?;
     }

@@ -192,7 +192,7 @@ async fn transactions_from_all_nodes_are_serializable() {
     tokio::join!(add(&nodes[0]), add(&nodes[1]), add(&nodes[2]));
     assert_eq!(counters.read("sum").await.unwrap(), Some(("sum".into(), 75)));
 
-    let own = nodes[0].create_table::<(String, i64)>("own").await.unwrap();
+    let own = nodes[0].create_table::<(String, i64)>("own").copies(Placement::Local).await.unwrap();
     let both = nodes[0].transaction(async |tx| {
         tx.write(&own, &("sum".into(), 1)).await?;
         tx.write(&counters, &("sum".into(), 1)).await

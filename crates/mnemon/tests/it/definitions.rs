@@ -12,7 +12,7 @@ type Change = fn(Builder) -> Builder;
 async fn each_difference_is_reported_refused_or_applied() {
     let nodes = cluster("definitions", 2).await;
     let open = || -> Builder { nodes[0].open_or_create("t") };
-    open().ram().await.unwrap().write(&(1, 1)).await.unwrap();
+    open().copies(Placement::Local).ram().await.unwrap().write(&(1, 1)).await.unwrap();
     let changes: [(Setting, Change, bool); 11] = [
         (Setting::Attributes, |table| table.attributes("key:int, val"), false),
         (Setting::Consistency, |table| table.consistency(Consistency::Eventual), false),

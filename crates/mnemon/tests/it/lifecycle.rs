@@ -89,7 +89,7 @@ async fn a_dead_disposable_node_stays_a_member_if_a_table_depends_on_it_and_othe
 async fn after_a_shutdown_only_local_ram_tables_accept_writes_and_subscriptions_end() {
     let mut cluster = TestCluster::start(2).await.unwrap();
     let node = cluster[0].clone();
-    let local = |name| node.create_table::<Pair>(name);
+    let local = |name| node.create_table::<Pair>(name).copies(Placement::Local);
     let placed =
         STRONG.into_iter().chain(EVENTUAL).chain(["local"]).map(|placement| define(&node, placement));
     let mut tables = Vec::new();
@@ -158,7 +158,7 @@ fn no_write_hangs_after_the_runtime_of_their_node_has_ended() {
             Node::builder().data(crate::directory("ended-runtime")).secret("a secret that is long enough");
         let node = node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap();
         let table = |name| node.open_or_create::<(u32, u32)>(name).disc(Durability::Commit);
-        let tables = [table("local").await.unwrap(), table("all").copies(Placement::All).await.unwrap()];
+        let tables = [table("local").copies(Placement::Local).await.unwrap(), table("all").await.unwrap()];
         (node, tables)
     });
     assert!(node.ready().unwrap_err().to_string().contains("runtime"));

@@ -201,7 +201,7 @@ async fn transactions_work_within_one_partition_and_fail_across_two() {
     assert_eq!(tables[2].read("{u}.a").await.unwrap(), Some(account("{u}.a", 40)));
     assert_eq!(tables[1].read("{u}.b").await.unwrap(), Some(account("{u}.b", 160)));
 
-    let other = nodes[0].create_table::<Account>("others").await.unwrap();
+    let other = nodes[0].create_table::<Account>("others").copies(Placement::Local).await.unwrap();
     for node in &nodes[..1] {
         let table = &tables[0];
         let crossing = node.transaction(async |tx| {

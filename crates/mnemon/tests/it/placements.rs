@@ -13,7 +13,7 @@ pub(crate) const EVENTUAL: [&str; 2] = ["eventual", "eventual_partitioned"];
 pub(crate) fn define<T: Serialize + DeserializeOwned>(node: &Node, placement: &str) -> TableBuilder<T> {
     let (table, one) = (node.open_or_create(placement), Placement::Count(1));
     match placement {
-        "local" => table,
+        "local" => table.copies(Placement::Local),
         "all" => table.copies(Placement::All),
         "ram" => table.copies(Placement::All).ram(),
         "remote" => table.copies(on(&["n1"])),

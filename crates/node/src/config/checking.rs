@@ -45,9 +45,12 @@ impl NodeBuilder {
             let cause = "a cluster node stores its Raft log on disk; give it a data directory";
             return bad("cluster", cause.to_owned());
         }
-        if self.cluster.address.is_none() && self.cluster.copies != Placement::Local {
+        if self.cluster.address.is_none() && !matches!(self.cluster.copies, None | Some(Placement::Local)) {
             let cause = "only cluster nodes can replicate tables; set `cluster` to this node's address";
             return bad("default_copies", cause.to_owned());
+        }
+        if self.cluster.copies.as_ref().is_some_and(|copies| copies.named_nodes().is_some()) {
+            return bad("default_copies", "must be all, local or a number of nodes".to_owned());
         }
         if let Some(group) = self.cluster.join.iter().find_map(|word| multicast_group(word)) {
             if let Err(cause) = group {

@@ -129,11 +129,11 @@ impl NodeBuilder {
         self
     }
 
-    /// Default placement of tables that are stored in RAM and on disk. With [`Placement::All`], a cluster
-    /// founded by this node also replicates `db0`…`db15` to all nodes. Default: tables are local.
+    /// The default placement of a cluster that has none yet. Unless it is `Local`, `db0`…`db15` are on all nodes.
+    /// Default: [`Placement::All`] for a new cluster.
     #[must_use]
     pub fn default_copies(mut self, placement: Placement) -> Self {
-        self.cluster.copies = placement;
+        self.cluster.copies = Some(placement);
         self
     }
 }

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_api::{CutOff, ErrorCode, Failure};
+use mnemon_api::{CutOff, ErrorCode, Failure, Leave};
 use mnemon_cluster::ClusterStatus;
 
 use super::Lifecycle;
@@ -33,14 +33,15 @@ pub enum MembershipError {
 }
 
 impl Lifecycle {
-    /// Moves the node's tables to other nodes, however long that takes, and leaves the cluster.
+    /// Moves the node's tables to other nodes, however long that takes, and leaves the cluster. Unless
+    /// `accept_data_loss` is set, refuses while the node has rows in tables that are local by default.
     ///
     /// # Errors
     /// [`MembershipError`].
-    pub fn leave(&self) -> Changing<'_> {
-        Box::pin(async {
+    pub fn leave(&self, accept_data_loss: bool) -> Changing<'_> {
+        Box::pin(async move {
             loop {
-                match self.running_cluster()?.leave().await {
+                match self.running_cluster()?.leave(Leave { accept_data_loss }).await {
                     Err(moving) if moving.code() == Some(ErrorCode::Moving) => {
                         tokio::time::sleep(POLL_INTERVAL).await
                     }

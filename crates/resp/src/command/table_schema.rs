@@ -315,11 +315,15 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
 /// `T.PLACE name [PARTITIONS n] COPIES all|N|node[:storage],... [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`,
 /// `T.PLACE database CONSISTENCY eventual`
 pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    const USAGE: &str = "'; use one of: `T.PLACE name COPIES all|N|node[:storage],... [STORAGE ram|disc|disc_only]`, `T.PLACE name \
+    const USAGE: &str = "'; use one of: `T.PLACE name COPIES all|local|N|node[:storage],... [STORAGE ram|disc|disc_only]`, `T.PLACE name \
         PARTITIONS n COPIES n [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`, `T.PLACE database CONSISTENCY eventual`";
     let name = text(args, 1);
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {
-        return Ok(change(context, |catalog| async move { catalog.admin().share_database(&name).await }));
+        let layout = LayoutChange::eventual();
+        return Ok(change(
+            context,
+            |catalog| async move { catalog.admin().change_layout(&name, layout).await },
+        ));
     }
     let is_partitioned = args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option));
     let invalid =

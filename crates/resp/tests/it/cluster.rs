@@ -25,7 +25,7 @@ pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl F
         let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
         let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
         let node = node.http(any).cluster(any).join(founder);
-        let node = if replicates_all { node.default_copies(Placement::All) } else { node };
+        let node = if replicates_all { node } else { node.default_copies(Placement::Local) };
         nodes.push(runtime.block_on(node.start()).unwrap());
     }
     test(&nodes);

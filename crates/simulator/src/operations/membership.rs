@@ -52,7 +52,7 @@ pub(crate) async fn leave(cluster: &Cluster, node: usize) -> Done {
         cluster.nodes[node].may_leave.set(true);
         cluster.nodes[node].leave_ended_ms.set(u64::MAX);
         let was_uncertain = cluster.nodes[node].may_be_removed.replace(true);
-        let reply = post(cluster, node, "/api/v1/leave", &json!({})).await;
+        let reply = post(cluster, node, "/api/v1/leave", &json!({ "accept_data_loss": true })).await;
         if reply.as_ref().is_err_and(|failure| !failure.is_unknown()) {
             cluster.nodes[node].may_be_removed.set(was_uncertain);
         }
@@ -79,13 +79,13 @@ pub(super) async fn leave_detached(cluster: &Cluster, node: usize, cancel_after_
     state.leave_ended_ms.set(u64::MAX);
     state.may_be_removed.set(true);
     let is_replaced = || !state.may_leave.get();
-    let mut started = post(cluster, node, "/api/v1/start-leave", &json!({})).await;
+    let mut started = post(cluster, node, "/api/v1/start-leave", &json!({ "accept_data_loss": true })).await;
     while started.as_ref().is_err_and(Failure::is_unknown) {
         sleep(RETRY_AFTER).await;
         if is_replaced() || !cluster.is_member(node) {
             break;
         }
-        started = post(cluster, node, "/api/v1/start-leave", &json!({})).await;
+        started = post(cluster, node, "/api/v1/start-leave", &json!({ "accept_data_loss": true })).await;
     }
     if let Some(after_ms) = cancel_after_ms {
         sleep(Duration::from_millis(after_ms)).await;

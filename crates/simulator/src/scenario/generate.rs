@@ -20,11 +20,18 @@ const POSITIONS: usize = 420;
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
-    /// operations, most of them with faults. Two seeds in five have workers.
+    /// operations, most of them with faults. Two seeds in five have workers. Odd seeds share their databases from the
+    /// start, unless they need a local one.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
         scenario.settings.has_workers = seed % 5 < 2;
+        let is_local_database = |table: &TableSpec| {
+            table.name.starts_with("db") && matches!(table.placement.copies, Copies::Local(_))
+        };
+        scenario.settings.shares_databases = seed % 2 == 1
+            && !scenario.settings.start_on_old_version
+            && !scenario.tables.iter().any(is_local_database);
         scenario
     }
 
@@ -215,6 +222,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         start_on_old_version: false,
         group_slots: random.pick(&[None, Some(1), Some(1)]),
         has_workers: false,
+        shares_databases: false,
         skips_deduplication: false,
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),

@@ -17,6 +17,9 @@ pub trait GroupAllocator: ClusterView {
     /// Waits until the nodes that start together have joined. Fails with `NoQuorum` after the quorum wait.
     fn await_founders(&self) -> Placing<()>;
 
+    /// Commits the cluster's default placement.
+    fn store_default_copies(&self, placement: &Placement) -> Placing<()>;
+
     /// Asks a member of the group to create the table.
     fn create(&self, group: u32, schema: Schema) -> Placing<()>;
 

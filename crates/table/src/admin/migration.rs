@@ -13,6 +13,7 @@
 mod attempt;
 pub(super) mod copy_change;
 mod duplicates;
+mod eventual;
 mod fence;
 pub(super) mod fencing;
 pub(super) mod layout_changes;

@@ -82,7 +82,6 @@ impl Catalog {
         fn replace_rows(schema: &Schema, into: RestoreInto) -> Result<Option<RowReplacement>, TableError>;
         fn reshape_table(source: Schema, schema: Schema, reshape: Reshape) -> Result<u64, TableError>;
         fn serve_cut(request: &[u8]) -> Option<Vec<u8>>;
-        fn share_database(name: &str) -> Result<(), TableError>;
         fn should_place_database(schema: &Schema) -> bool;
         fn try_create(schema: Schema) -> Result<Option<Arc<Table>>, TableError>;
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Directory;
 use super::encoding::new_table;
 use crate::error::TableError;
-use crate::schema::{Consistency, Placement, Schema, Storage};
+use crate::schema::{Consistency, Schema};
 
 /// One replica of an eventual partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,11 +101,5 @@ impl Schema {
     #[must_use]
     pub fn is_eventual(&self) -> bool {
         self.consistency() == Consistency::Eventual
-    }
-
-    /// Returns this schema with the placement, storage and consistency of an eventual table.
-    pub(crate) fn eventual(&self) -> Result<Self, TableError> {
-        let schema = self.alter().version(self.version()).placement(Placement::All).storage(Storage::Ram);
-        schema.consistency(Consistency::Eventual).build()
     }
 }

@@ -36,7 +36,6 @@ pub(crate) struct LocalGroup {
     /// The number of tables that are still to be loaded from disk.
     pub(crate) unloaded: AtomicUsize,
     default_storage: DefaultStorage,
-    default_placement: OnceLock<Placement>,
 }
 
 impl LocalGroup {
@@ -59,7 +58,6 @@ impl LocalGroup {
             next_id: AtomicU32::new(DATABASES as u32),
             unloaded: AtomicUsize::new(0),
             default_storage,
-            default_placement: OnceLock::new(),
         }
     }
 
@@ -133,7 +131,6 @@ impl LocalGroup {
 
     fn database_schema(&self, number: usize) -> Schema {
         self.schema(format!("db{number}"))
-            .placement(Placement::Local)
             .attribute("key", AttributeType::Any)
             .attribute("value", AttributeType::Any)
             .kind(Kind::Set)
@@ -190,25 +187,16 @@ impl LocalGroup {
         self.databases.iter().enumerate().filter_map(|(number, table)| Some((number, table.get()?)))
     }
 
-    /// Returns a schema builder preset with this node's default storage, durability and placement. The caller
-    /// can override them.
+    /// Returns a schema builder preset with this node's default storage and durability. The caller can override them.
     pub(crate) fn schema(&self, name: impl Into<String>) -> SchemaBuilder {
-        let storage = if self.default_storage.is_some() { Storage::Disc } else { Storage::Ram };
-        let placement = self.default_placement.get().cloned().unwrap_or_default();
         Schema::builder(name)
-            .default_storage(storage)
-            .default_placement(placement)
+            .default_storage(self.default_storage())
             .durability(self.default_storage.unwrap_or_default())
     }
 
-    /// Sets the default placement of new RAM-and-disk tables. Only the first call has an effect.
-    pub(crate) fn set_default_placement(&self, placement: Placement) {
-        let _ = self.default_placement.set(placement);
-    }
-
-    /// The default placement, unless it is local.
-    pub(crate) fn default_copies(&self) -> Option<&Placement> {
-        self.default_placement.get().filter(|placement| **placement != Placement::Local)
+    /// The storage of tables that do not set one.
+    pub(crate) fn default_storage(&self) -> Storage {
+        if self.default_storage.is_some() { Storage::Disc } else { Storage::Ram }
     }
 
     /// Whether this node supports the given storage.

@@ -43,6 +43,9 @@ pub trait ClusterView: Send + Sync {
     /// Raises the cluster's format level if necessary. Fails with `NeedsUpgrade` if it cannot reach `level`.
     fn require_level(&self, level: FormatLevel) -> Placing<()>;
 
+    /// The placement of tables that do not set one, as far as this node knows.
+    fn default_copies(&self) -> Placement;
+
     /// The names of all nodes of the cluster.
     fn all_nodes(&self) -> Vec<String>;
 

@@ -17,8 +17,8 @@ pub struct SchemaBuilder {
     indexes: Vec<IndexSpec>,
     /// Whether the storage was set explicitly.
     has_storage: bool,
-    /// The placement of a RAM-and-disk table, unless one is set explicitly.
-    default_placement: Option<Placement>,
+    /// Whether the placement is the node's default.
+    has_default_placement: bool,
     /// Whether the table already exists, so that its name needs no validation.
     is_existing_table: bool,
 }
@@ -51,13 +51,15 @@ impl SchemaBuilder {
             collations: Vec::new(),
             lock_epoch: None,
             is_protected: false,
+            is_declared_local: false,
+            lacks_placement: false,
             record_type: RecordTypeCell::default(),
         };
         Self {
             definition,
             indexes: Vec::new(),
             has_storage: false,
-            default_placement: None,
+            has_default_placement: false,
             is_existing_table: false,
         }
     }
@@ -66,7 +68,7 @@ impl SchemaBuilder {
         let indexes = definition.indexes.iter().map(|id| IndexSpec::of(definition, id)).collect();
         let version = definition.version.saturating_add(1);
         let definition = Definition { version, ..definition.clone() };
-        Self { definition, indexes, has_storage: true, default_placement: None, is_existing_table: true }
+        Self { definition, indexes, has_storage: true, has_default_placement: false, is_existing_table: true }
     }
 
     /// Marks a partition of a database whose name a user table could also have.
@@ -191,16 +193,26 @@ impl SchemaBuilder {
         self
     }
 
-    /// Sets which nodes store the rows. Default: only this node.
+    /// Sets which nodes store the rows. Default: only this node, or the cluster's default for a builder from
+    /// [`Catalog::schema`](crate::Catalog::schema).
     pub fn placement(mut self, placement: Placement) -> Self {
+        self.definition.is_declared_local |= std::mem::take(&mut self.has_default_placement);
+        self.definition.lacks_placement = false;
         self.definition.placement = placement;
-        self.default_placement = None;
         self
     }
 
-    /// Sets the placement to use for a RAM-and-disk table unless one is set explicitly.
-    pub(crate) fn default_placement(self, placement: Placement) -> Self {
-        Self { default_placement: Some(placement), ..self }
+    /// Sets the placement to use unless one is set explicitly. `None` if it is not known yet.
+    pub(crate) fn default_placement(mut self, placement: Option<Placement>) -> Self {
+        self.definition.lacks_placement = placement.is_none();
+        self.definition.placement = placement.unwrap_or_default();
+        Self { has_default_placement: true, ..self }
+    }
+
+    /// Records that a local table is meant to be local.
+    pub(crate) fn declared_local(mut self) -> Self {
+        self.definition.is_declared_local = true;
+        self
     }
 
     /// Sets the time to live of a row, measured from its last write. With `None`, the default, rows do not
@@ -275,18 +287,19 @@ impl SchemaBuilder {
     /// unknown attribute or duplicated; if a bag or an eventual table has a unique index; or if a
     /// limit is 0.
     pub fn build(self) -> Result<Schema, TableError> {
-        let Self { mut definition, indexes, has_storage, default_placement, is_existing_table } = self;
+        let Self { mut definition, indexes, has_storage, has_default_placement, is_existing_table } = self;
         if !is_existing_table {
             check_new_name(&definition.name)?;
         }
-        if definition.consistency == Consistency::Eventual && definition.placement == Placement::Local {
-            definition.placement = Placement::All;
-        } else if let Some(placement) = default_placement.filter(|_| definition.storage == Storage::Disc) {
-            definition.placement = placement;
-        }
-        if definition.placement != Placement::Local && !has_storage {
-            let is_eventual = definition.consistency == Consistency::Eventual;
-            definition.storage = if is_eventual { Storage::Ram } else { Storage::Disc };
+        if definition.consistency == Consistency::Eventual {
+            if has_default_placement || definition.placement == Placement::Local {
+                (definition.placement, definition.lacks_placement) = (Placement::All, false);
+            }
+            if !has_storage {
+                definition.storage = Storage::Ram;
+            }
+        } else if definition.placement != Placement::Local && !has_storage && !has_default_placement {
+            definition.storage = Storage::Disc;
         }
         if definition.attributes.is_empty() {
             definition.attributes =

@@ -67,6 +67,12 @@ pub(crate) struct Definition {
     pub(crate) lock_epoch: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_protected: bool,
+    /// Whether the table is local on request, and not merely by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_declared_local: bool,
+    /// Whether the placement stands in for a default that the node did not know yet. No table has such a schema.
+    #[serde(skip)]
+    pub(crate) lacks_placement: bool,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }
@@ -91,6 +97,7 @@ impl TryFrom<Definition> for Schema {
         super::collations::normalise(&mut definition);
         super::indexes::normalise(&mut definition)?;
         normalise_storages(&mut definition)?;
+        definition.is_declared_local &= definition.placement == Placement::Local;
         check_bounds(&definition)?;
         check_placement(&definition)?;
         check_partitions(&definition)?;

@@ -192,17 +192,16 @@ impl TablePlan {
     }
 
     /// The command that creates the table.
-    pub(super) fn create_command(&self, default_copies: Option<&str>) -> Vec<String> {
+    pub(super) fn create_command(&self) -> Vec<String> {
         let (schema, attributes) = (&self.schema, self.schema.attribute_names().join(","));
         let indexes = self.indexes();
         let (storage, order) = (schema.storage().to_string(), schema.load_order().to_string());
         let mut words = vec!["T.CREATE", schema.name(), "KIND", schema.kind().as_str(), "ATTRS", &attributes];
         let named = schema.placement().to_string();
-        // The node applies its default only to `disc` tables.
-        let copies =
-            if *schema.placement() == Placement::Local { default_copies } else { Some(named.as_str()) };
-        words.extend(copies.into_iter().flat_map(|copies| ["COPIES", copies]));
-        if !matches!(copies.map(str::parse), Some(Ok(Placement::Mixed(_)))) {
+        if *schema.placement() != Placement::Local {
+            words.extend(["COPIES", &named]);
+        }
+        if !matches!(schema.placement(), Placement::Mixed(_)) {
             words.extend(["STORAGE", &storage]);
         }
         words.extend(schema.annotation().into_iter().flat_map(|text| ["ANNOTATION", text]));

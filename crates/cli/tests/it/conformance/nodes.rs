@@ -72,6 +72,8 @@ impl Nodes {
             let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
             let mut node = Node::builder().name(name).data(directory.join(name)).cluster(any).join(founder);
             node = node.resp(any).resp_threads(1).http(any).line(any).line_tables(true);
+            // The suite places each database, and needs local ones too.
+            node = node.default_copies(mnemon::Placement::Local);
             if let Some(epmd) = &epmd {
                 let name = format!("{name}@127.0.0.1").parse().expect("it is a node name");
                 let mut config = ErlangConfig::new(name, Cookie::new(COOKIE).expect("it is a cookie"));

@@ -33,8 +33,7 @@ impl Admin {
     }
 
     /// Whether a restore should give a database the layout of `schema`. A database always exists, so it counts as
-    /// missing if it is empty and still has the layout that it started with, or the intermediate one that an
-    /// interrupted [`place_database`](Self::place_database) leaves.
+    /// missing if it is empty and has a layout that databases start with: local, or on all nodes.
     pub async fn should_place_database(&self, schema: &Schema) -> bool {
         let Ok(table) =
             self.directory().check_arrived(schema.name()).and_then(|()| self.directory.get(schema.name()))
@@ -42,13 +41,13 @@ impl Admin {
             return false;
         };
         let Ok(present) = table.with_layout(&table.schema()) else { return false };
-        let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage());
-        let is_intermediate = *present.placement() == Placement::All && schema.partitions().is_none();
-        let is_movable = (is_intermediate || self.local.default_copies() == Some(present.placement()))
+        let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage(), of.consistency());
+        let is_on_all = *present.placement() == Placement::All
             && present.partitions().is_none()
             && !present.is_eventual();
-        // Only a local database can become eventual.
-        let is_unplaced = *present.placement() == Placement::Local || is_movable && !schema.is_eventual();
+        let may_change =
+            !schema.is_eventual() || self.router.has_level(mnemon_control::FormatLevel::SAFE_DEFAULTS);
+        let is_unplaced = *present.placement() == Placement::Local || is_on_all && may_change;
         is_unplaced
             && *schema.placement() != Placement::Local
             && layout(schema) != layout(&present)
@@ -60,9 +59,6 @@ impl Admin {
     /// # Errors
     /// Same as [`change_layout`](Self::change_layout).
     pub fn place_database<'f>(&'f self, schema: &'f Schema) -> Boxed<'f, ()> {
-        if schema.is_eventual() && schema.partitions().is_none() {
-            return self.share_database(schema.name());
-        }
         let change = LayoutChange {
             placement: Some(schema.placement().clone()),
             partitions: schema.partitions(),
@@ -72,7 +68,10 @@ impl Admin {
         };
         Box::pin(async move {
             // A local database can go only to nodes that include this one. From there it can move anywhere.
-            if schema.partitions().is_none() && !self.directory().is_replicated(schema.name()) {
+            if schema.partitions().is_none()
+                && !schema.is_eventual()
+                && !self.directory().is_replicated(schema.name())
+            {
                 self.place_table(schema.name(), Placement::All).await?;
             }
             self.run_layout_job(schema.name(), &|| Ok(change.clone())).await

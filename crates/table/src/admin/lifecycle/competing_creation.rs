@@ -48,6 +48,9 @@ impl Admin {
         within: Duration,
     ) -> Result<Option<Arc<Table>>, TableError> {
         let name = schema.name().to_owned();
+        if schema.lacks_placement() {
+            return Err(TableError::Loading { table: name, percent: 0 });
+        }
         if schema.has_reserved_name() {
             return self.try_create(schema).await;
         }

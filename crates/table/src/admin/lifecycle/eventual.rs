@@ -6,7 +6,7 @@ use mnemon_control::FormatLevel;
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{GuardedChange, SchemaJob};
 
-use super::reservation::{Claim, Replaces};
+use super::reservation::Claim;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::directory::{EventualPartition, Located, PartitionReplica, database_number};
@@ -28,42 +28,6 @@ impl Admin {
         drop(changing);
         self.groups().wait_for_nodes().await;
         self.directory().replica(&name)
-    }
-
-    /// Makes a numbered database eventually consistent. It must be empty on every node.
-    ///
-    /// # Errors
-    /// `BadSchema` if `name` is not a numbered database; `Occupied`; `Unsupported` if it is already
-    /// replicated; `NoQuorum`.
-    pub fn share_database<'f>(&'f self, name: &'f str) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let Some(database) = database_number(name) else {
-                let cause = "only db0 to db15 can be converted to eventual consistency; other tables must be created with it (CONSISTENCY eventual)";
-                return Err(TableError::BadSchema(format!("{name}: {cause}")));
-            };
-            let (own, table) = (self.local.database(database), name.to_owned());
-            if own.is_shared() {
-                let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
-                return Err(TableError::Unsupported { table, cause });
-            }
-            let schema = own.schema().alter().build()?.eventual()?;
-            crate::protection::check_settings(&own.schema(), &schema)?;
-            let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
-            let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
-            let given_up = {
-                // The end of the reservation reopens the database, so it must not be closed after that.
-                let _writer = self.directory.write();
-                reserved.check_held()?;
-                self.local.give_up_database(own)
-            };
-            if given_up.is_err() {
-                let (node, keys) = (self.allocator(name)?.own_name(), Some(own.local()?.size() as u64));
-                return Err(TableError::Occupied { table, node, keys });
-            }
-            reserved.open(None).await?;
-            self.groups().wait_for_nodes().await;
-            Ok(())
-        })
     }
 
     /// Replaces the schema `source` of an eventual table with one that has more attributes. Returns the number of rows.

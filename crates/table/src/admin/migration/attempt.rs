@@ -4,7 +4,6 @@
 use mnemon_control::{AttemptId, FormatLevel, JobChange, Verdict};
 use mnemon_store::{SchemaJob, StoreError};
 
-use super::fence::LocalLock;
 use super::plan::{LayoutChange, Plan};
 use super::target::Target;
 use super::{Copying, Migration};
@@ -52,6 +51,7 @@ impl Admin {
         let Plan { before, after, .. } = plan;
         let (name, allocator) = (after.name(), self.allocator(after.name())?);
         let needs_copy = after.partitions().is_some()
+            || after.is_eventual()
             || after.belongs_to_main_group()
             || after.storage() != before.storage();
         let Some(group) = self.directory().group_of(name).filter(|group| *group != PARTITIONS && !needs_copy)
@@ -107,13 +107,8 @@ impl Admin {
             after = after.alter().version(after.version() + attempt.0).build()?;
         }
         if after.is_eventual() {
-            self.check_empty(&source)?;
-            let mut partitions = self.create_partitions(&after, claim).await?;
-            let lock = LocalLock::take(self, &source).await?;
-            self.check_empty(&source)?;
-            lock.give_up().await?;
-            self.directory.write().close_if_given_up(&source);
-            return partitions.reserved.open(None).await.map(|()| Verdict::Done);
+            let migration = Migration { admin: self, source: &source, before: &before, progress, attempt };
+            return Box::pin(migration.make_eventual(&after, claim)).await.map(|()| Verdict::Done);
         }
         let target = if after.partitions().is_some() {
             Target::Partitions(self.create_partitions(&after, claim).await?)
@@ -148,12 +143,6 @@ impl Admin {
             StoreError::NoQuorum(format!("none of the new nodes of table {name:?} can be reached: {nodes}"))
         })?;
         Ok(Verdict::HandOver(node.clone()))
-    }
-
-    fn check_empty(&self, database: &TableVersion) -> Result<(), TableError> {
-        let (table, keys) = (database.name(), database.local()?.size() as u64);
-        let node = self.allocator(&table)?.own_name();
-        if keys == 0 { Ok(()) } else { Err(TableError::Occupied { table, node, keys: Some(keys) }) }
     }
 
     /// Records the placement of a table's group in the table's schema. Ignores an outdated request.

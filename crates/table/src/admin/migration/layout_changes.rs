@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::SchemaJob;
 
 use super::copy_change::{CopyChange, common_storage};
@@ -20,6 +21,7 @@ impl Admin {
     /// Changes the placement, partition count or storage of a table or database while it is read and written.
     /// Handles and subscriptions stay valid. Once its job is submitted, the change continues if the future is
     /// dropped. Unless the table is local, it also continues without this node. Must be called inside a tokio runtime.
+    /// The placement `Local` [declares](crate::schema::Schema::is_declared_local) a table that is already local.
     ///
     /// # Errors
     /// `OutcomeUnknown` if the job is stalled, or this node cannot follow it. Nothing was changed after any other
@@ -31,7 +33,21 @@ impl Admin {
         if let Some(placement) = &change.placement {
             check_enough_nodes(self, name, placement).await?;
         }
-        self.run_layout_job(name, &|| Ok(change.clone())).await
+        self.run_layout_job(name, &|| Ok(change.clone())).await?;
+        if change.placement == Some(Placement::Local) { self.declare_local(name).await } else { Ok(()) }
+    }
+
+    fn declare_local<'f>(&'f self, name: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let _changing = self.changing.lock().await;
+            let table = self.directory().replica(name)?;
+            if *table.schema().placement() != Placement::Local {
+                return Err(TableError::Transforming(name.to_owned()));
+            }
+            let schema =
+                table.schema().alter().version(table.next_schema_version()).declared_local().build()?;
+            self.install(&table, schema).await
+        })
     }
 
     /// Replicates a local table, moves a replicated one, or merges the partitions of a table.
@@ -103,6 +119,9 @@ impl Admin {
                 let change = change()?;
                 let Some(plan) = self.plan(name, &change).await? else { return Ok(()) };
                 self.check_schema_supported(&plan.after).await?;
+                if change.is_eventual && !plan.is_local() {
+                    self.router.require_level(FormatLevel::SAFE_DEFAULTS).await?;
+                }
                 let submitted = if plan.is_local() {
                     let (table, description) = (name.to_owned(), change.to_string());
                     let run = |admin: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {

@@ -24,7 +24,7 @@ pub struct LayoutChange {
     pub partitions: Option<u32>,
     /// The storage. `None` keeps it, except that a local database goes to disk.
     pub storage: Option<Storage>,
-    /// Whether an empty local database becomes eventually consistent.
+    /// Whether an empty database becomes eventually consistent.
     pub is_eventual: bool,
     /// Whether the table starts empty in its new layout. The change is skipped unless all its replicas are lost.
     #[serde(default)]
@@ -52,6 +52,12 @@ impl std::fmt::Display for LayoutChange {
 }
 
 impl LayoutChange {
+    /// Makes an empty database eventually consistent, on all nodes.
+    #[must_use]
+    pub fn eventual() -> Self {
+        Self { placement: Some(Placement::All), is_eventual: true, ..Self::default() }
+    }
+
     /// The schema after the change, or `None` if nothing has to change. `members` are the cluster's nodes.
     fn apply(&self, before: &Schema, version: u64, members: &[String]) -> Result<Option<Schema>, TableError> {
         let name = before.name().to_owned();
@@ -70,21 +76,29 @@ impl LayoutChange {
             (None, _) => (before.placement().clone(), before.partitions()),
         };
         let storage = self.storage.unwrap_or(match is_local && is_database {
-            true if self.is_eventual => Storage::Ram,
+            _ if self.is_eventual => Storage::Ram,
             true => Storage::Disc,
             false => before.storage(),
         });
         if placement == Placement::Local {
-            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
-            return if is_local { Ok(None) } else { refused(cause) };
+            return match (is_local, is_database) {
+                (true, _) => Ok(None),
+                (false, true) => refused(
+                    "a replicated database cannot be made local; use a table with local copies, or create the \
+                     cluster with the default_copies setting local",
+                ),
+                (false, false) => refused(
+                    "a replicated table cannot be made local; export it, drop it and import it into a local table",
+                ),
+            };
         }
         let is_repartitioned_database = is_database && before.partitions().is_some() && partitions.is_some();
         if is_repartitioned_database && (before.is_eventual() || self.is_eventual) {
             return Err(TableError::TableExists(name));
         }
-        if self.is_eventual && !(is_local && is_database) {
+        if self.is_eventual && (!is_database || before.is_eventual() || before.partitions().is_some()) {
             return refused(
-                "only an empty local database can become eventually consistent; create a new table with \
+                "only an empty, strong, unpartitioned database can become eventually consistent; create a new table with \
                  `Node::create_table` (command: T.CREATE), or use another database, and import the records",
             );
         }
@@ -96,7 +110,7 @@ impl LayoutChange {
         // Apply a list of node names even if it is unchanged, because some of those nodes may have been replaced.
         let is_unchanged =
             (&placement, partitions, storage) == (before.placement(), before.partitions(), before.storage());
-        if is_unchanged && !self.resets_lost && placement.named_nodes().is_none() {
+        if is_unchanged && !self.resets_lost && !self.is_eventual && placement.named_nodes().is_none() {
             return Ok(None);
         }
         let after = before.alter().version(version).placement(placement).storage(storage);

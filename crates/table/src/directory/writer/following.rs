@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{SchemaChange, Store, TableId};
 
 use crate::directory::DirectoryWriter;
@@ -108,6 +109,7 @@ impl DirectoryWriter<'_> {
         let name = schema.name().to_owned();
         match place {
             None => self.take_in(main, copy, schema),
+            Some(EVENTUAL_GROUP) => self.open_eventual(new, &schema),
             Some(group) if self.take_in_opened(&name, group) => {}
             Some(_) => {
                 // The table is now stored only on other nodes.

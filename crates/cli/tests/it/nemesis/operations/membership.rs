@@ -41,7 +41,7 @@ pub(super) fn leave(nodes: &Nodes<'_>) {
         if nodes.has_exited(FOURTH) {
             return Ok(false);
         }
-        nodes.endpoint(FOURTH)?.post("leave", &json!({})).map(|_| true)
+        nodes.endpoint(FOURTH)?.post("leave", &json!({ "accept_data_loss": true })).map(|_| true)
     });
     let status = nodes.wait_for_exit(FOURTH);
     assert!(!is_confirmed || status.is_none_or(|status| status.success()), "n4 left with {status:?}");
