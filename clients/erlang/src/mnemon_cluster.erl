@@ -1,7 +1,7 @@
 %% The cluster's members, and the mapping between their Erlang names and their Mnemon names.
 -module(mnemon_cluster).
 
--export([members/1, candidates/0, is_member/1, is_standalone/0, to_member/1, to_node/1]).
+-export([members/1, candidates/0, is_member/1, is_standalone/0, replicates_by_default/0, to_member/1, to_node/1]).
 
 %% All Mnemon nodes, or those that run.
 -spec members(nodes | running) -> [node()].
@@ -40,6 +40,11 @@ is_member(Node) ->
 
 -spec is_standalone() -> boolean().
 is_standalone() -> map_get(name, view()) =:= nil.
+
+%% Whether the cluster replicates a table that names no nodes. A node that is starting does not know its default, and
+%% refuses to create such a table.
+-spec replicates_by_default() -> boolean().
+replicates_by_default() -> maps:get(default_copies, view(), <<"local">>) =/= <<"local">>.
 
 %% Asks the node for its name. If it is unreachable, assumes the part before the `@'.
 -spec to_member(node()) -> binary().

@@ -7,13 +7,14 @@
 -define(COUNTS, [{n_ram_copies, ram_copies}, {n_disc_copies, disc_copies}, {n_disc_only_copies, disc_only_copies}]).
 -define(PROPERTIES, [n_fragments, node_pool, foreign_key, hash_module, hash_state, base_table]).
 -define(MAX_PARTITIONS, 1024).
+-define(DEFAULT_COPIES, 3).
 
 %% Returns the options for the node, and the fields of the annotation.
 -spec placement(atom(), list()) -> {map(), map()}.
 placement(Tab, Given) ->
     #{n_fragments := Fragments, node_pool := Pool} = Properties = properties(Tab, Given, #{}),
     Types = case [Type || {Name, Type} <- ?COUNTS, _ <- lists:seq(1, maps:get(Name, Properties, 0))] of
-        [] -> [ram_copies];
+        [] -> lists:duplicate(?DEFAULT_COPIES, ram_copies);
         Listed -> Listed
     end,
     Type = case lists:usort(Types) of [Same] -> Same; _ -> disc_copies end,

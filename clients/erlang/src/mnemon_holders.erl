@@ -1,7 +1,7 @@
 %% The copies that application nodes have asked for. An application node that has one is a holder of the table.
 %%
-%% Holders store nothing. They are listed in the table's annotation, and the cluster keeps as many replicas as
-%% there are holders, on disk if any of them asked for that. `has_members' is true if the table was also placed
+%% Holders store nothing. They are listed in the table's annotation, and the cluster keeps at least as many replicas
+%% as there are holders, on disk if any of them asked for that. `has_members' is true if the table was also placed
 %% on Mnemon nodes by name, or was created through another interface.
 %%
 %% Invariants: the replicas exist before a holder is listed, and no change of a holder removes a replica or
@@ -9,7 +9,9 @@
 %% it. Its last holders stay listed, and only their withdrawal can finish an interrupted drop.
 -module(mnemon_holders).
 
--export([place/3, admit/2, add/3, change_type/3, remove/2, add_members/1, check_replicas/2, withdraw/1, update/2]).
+-export([place/3, storage/1, admit/2, add/3, change_type/3, remove/2, add_members/1, check_replicas/2, withdraw/1,
+         update/2]).
+-export_type([replica/0]).
 
 -type holders() :: #{node() => mnemon:storage_type()}.
 -type replica() :: {binary() | nil, ram | disc | disc_only}.
@@ -142,6 +144,8 @@ provide(#{name := Tab, wire := Wire, holders := Holders, has_members := HasMembe
     _ = [request(Tab, {add_table_copy, Wire, Name, Storage}) || Name <- choose(map_size(Holders), Replicas)],
     Def.
 
+%% The storage of the replicas that these holders need.
+-spec storage(holders()) -> ram | disc | disc_only.
 storage(Holders) ->
     case lists:usort([mnemon_options:storage(Type) || Type <- maps:values(Holders)]) of
         [Same] -> Same;

@@ -85,10 +85,19 @@ placement(Tab, Copies) ->
     Holders = maps:from_list([{Node, Type} || {Type, Node} <- Held]),
     length(lists:ukeysort(1, Named)) + map_size(Holders) =:= length(Named) + length(Held) orelse
         mnemon:abort({combine_error, Tab, [Node || {_, Node} <- Copies]}),
-    Replicas = mnemon_holders:place(Tab, Holders, Named),
-    Types = #{ram => ram_copies, disc => disc_copies, disc_only => disc_only_copies},
-    Options = case mnemon_cluster:is_standalone() andalso Replicas of
-        [{_, Storage} | _] when length(Named) =< 1 -> #{storage => Storage};
-        _ -> maps:groups_from_list(fun({_, Own}) -> map_get(Own, Types) end, fun({Name, _}) -> Name end, Replicas)
+    Options = case Named =:= [] andalso mnemon_cluster:replicates_by_default() of
+        true ->
+            mnemon_holders:admit(Tab, Holders),
+            #{storage => mnemon_holders:storage(Holders)};
+        false ->
+            by_name(mnemon_holders:place(Tab, Holders, Named), Named)
     end,
     {Options, #{holders => Holders, has_members => Named =/= []}}.
+
+-spec by_name([mnemon_holders:replica()], [mnemon_holders:replica()]) -> map().
+by_name(Replicas, Named) ->
+    Types = #{ram => ram_copies, disc => disc_copies, disc_only => disc_only_copies},
+    case mnemon_cluster:is_standalone() andalso Replicas of
+        [{_, Storage} | _] when length(Named) =< 1 -> #{storage => Storage};
+        _ -> maps:groups_from_list(fun({_, Own}) -> map_get(Own, Types) end, fun({Name, _}) -> Name end, Replicas)
+    end.

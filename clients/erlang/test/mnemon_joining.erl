@@ -33,6 +33,7 @@ stored(Tab) -> [Storage || {_, Storage} <- map_get(replicas, mnemon_table:descri
 
 concurrent_joins([A, B, C]) ->
     {atomic, ok} = mnemon:create_table(j, []),
+    [ram, ram, ram] = stored(j),
     Joins = [erpc:send_request(Node, mnemon, add_table_copy, [j, Node, Type])
              || {Node, Type} <- [{B, disc_copies}, {C, ram_copies}]],
     [{atomic, ok}, {atomic, ok}] = [erpc:receive_response(Join) || Join <- Joins],
@@ -73,9 +74,10 @@ local_content(Db, [A, B, C]) ->
      Db:clear_table(own_rows), Read(), Db:del_table_copy(own_rows, B),
      Db:add_table_copy(own_rows, B, ram_copies), Read(), Db:delete_table(own_rows)].
 
-%% The first member has the replica for this node's copy.
-named_members([First | _]) ->
+%% The first member keeps the last replica for this node's copy.
+named_members([First | Others]) ->
     {atomic, ok} = mnemon:create_table(n, [{disc_copies, [node()]}]),
+    [ok = mnemon_rpc:call(schema, {del_table_copy, n, mnemon_cluster:to_member(Other)}) || Other <- Others],
     {aborted, {active, n, _}} = mnemon:change_table_copy_type(n, First, ram_copies),
     {aborted, {active, n, _}} = mnemon:del_table_copy(n, First),
     {atomic, ok} = mnemon:move_table_copy(n, node(), First),

@@ -65,12 +65,14 @@ fn names(tables: &Tables) -> Term {
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
 
-/// This node's name and the members of its cluster. Without a cluster, the name is `nil`.
+/// This node's name, the members of its cluster and the default placement. Without a cluster, the name is `nil`.
 fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
     tables.check_may_call()?;
     let list = |names: Vec<String>| Term::list(names.into_iter().map(Term::from));
+    let default_copies = tables.catalog.default_copies().get().as_ref().map(ToString::to_string);
     Ok(Answer::value(&Term::map([
         (Term::atom("name"), Term::from(tables.catalog.router().member_name())),
+        (Term::atom("default_copies"), Term::from(default_copies)),
         (Term::atom("nodes"), list(tables.catalog.router().member_names())),
         (Term::atom("running"), list(tables.catalog.router().reachable_members())),
     ])))
