@@ -16,6 +16,7 @@ mod following;
 mod freshness;
 mod guard;
 mod listening;
+mod local_writes;
 mod lookahead;
 mod lookups;
 mod no_loop;
@@ -72,6 +73,7 @@ pub use freshness::CatchUpFuture;
 use freshness::Freshness;
 pub(crate) use guard::{origin, too_many_conflicts};
 use listening::Listening;
+use local_writes::LocalWrites;
 pub(crate) use lookups::Lookups;
 use partition_pipeline::InFlight;
 pub(crate) use receipts::TrackedCall;
@@ -181,6 +183,7 @@ pub struct Session {
     closing: bool,
     cached_clock: CachedClock,
     lookups: Lookups,
+    local_writes: LocalWrites,
     /// Whether a table was accessed whose commits must be durable before replies are sent.
     touched: bool,
     /// Whether the last command's commit is in flight and ordered before later ones.
@@ -245,6 +248,7 @@ impl Session {
             closing: false,
             cached_clock: CachedClock::default(),
             lookups: Lookups::default(),
+            local_writes: LocalWrites::default(),
             touched: false,
             proposed: false,
             is_followed: false,
@@ -326,6 +330,9 @@ impl Session {
         if let Some(refusal) = self.changes_partition(command, args) {
             return self.refuse(command, refusal);
         }
+        if self.may_wait && self.host.catalog.has_groups() {
+            self.local_writes.record(&self.host.catalog, &self.database, command, args);
+        }
         let has_many_bytes = args.extent() >= LARGE_WRITE_BYTES;
         let may_lack_memory = has_many_bytes || self.host.is_over_memory();
         if (self.needs_extra_checks || may_lack_memory || self.host.catalog.has_closed_tables())
@@ -400,10 +407,13 @@ impl Session {
             }
             Run::Control(run) | Run::Script(run) => run(self, args),
             Run::Stepwise(run) => self.run_steps(Work::Steps(run), args),
-            Run::Schema(change) => match change(&context(&self.host, &self.database), args) {
-                Ok(changing) => Execution::Later(changing),
-                Err(refusal) => Execution::Done(refusal),
-            },
+            Run::Schema(change) => {
+                let has_local_writes = self.local_writes.has_any(&self.database);
+                match change(&Context { has_local_writes, ..context(&self.host, &self.database) }, args) {
+                    Ok(changing) => Execution::Later(changing),
+                    Err(refusal) => Execution::Done(refusal),
+                }
+            }
         }
     }
 

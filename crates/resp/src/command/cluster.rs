@@ -17,8 +17,8 @@ use crate::session::{Mode, Session};
 
 const DISABLED: Answer = Answer::error("ERR This instance has cluster support disabled");
 
-/// `WAIT numreplicas timeout-ms`: returns how many other nodes have the preceding writes on disk; 0 outside a
-/// cluster.
+/// `WAIT numreplicas timeout-ms`: returns how many other nodes have the preceding writes on disk; 0 if any of them
+/// was local.
 pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let wanted = integer(arg(args, 1)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let timeout_ms = match integer(arg(args, 2)) {
@@ -26,6 +26,9 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
         Some(..0) => return Err(Answer::error("ERR timeout is negative")),
         Some(timeout_ms) => timeout_ms.unsigned_abs(),
     };
+    if context.has_local_writes {
+        return Ok(Box::pin(std::future::ready(Answer::ZERO)));
+    }
     let within = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms));
     let copied = context.catalog.groups().wait_for_copies(
         context.database,

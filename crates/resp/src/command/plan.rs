@@ -29,13 +29,23 @@ pub(crate) struct Context<'s> {
     pub(crate) schema_epoch: Cell<u64>,
     /// Whether the command is part of a transaction over several groups, which needs no local replicas.
     pub(crate) is_cross_group: bool,
+    /// For `WAIT`: whether some of the preceding writes went to a local table.
+    pub(crate) has_local_writes: bool,
 }
 
 impl<'s> Context<'s> {
     pub(crate) fn new(host: &'s Host, database: &'s Arc<Table>) -> Self {
         let schema_epoch = Cell::new(u64::MAX);
         let Host { catalog, rng, long_work, .. } = host;
-        Self { catalog, database, rng, long_work, schema_epoch, is_cross_group: false }
+        Self {
+            catalog,
+            database,
+            rng,
+            long_work,
+            schema_epoch,
+            is_cross_group: false,
+            has_local_writes: false,
+        }
     }
 
     /// The time of the selected database. Other tables may be in groups with another time.
