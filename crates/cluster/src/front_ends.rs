@@ -22,9 +22,18 @@ pub trait ClientServer: Send + Sync {
         max_bytes: usize,
     ) -> BoxFuture<'f, Option<Vec<u8>>>;
 
-    /// Receives the running nodes that answer Sentinel clients, each with its report, and whether this node is cut off
-    /// from the majority.
-    fn set_sentinel_nodes(&self, nodes: Vec<(ClientAddress, Vec<u8>)>, is_cut_off: bool);
+    /// Receives the result of a poll of the members.
+    fn set_sentinel_nodes(&self, nodes: SentinelNodes);
+}
+
+/// The members of a cluster, as far as they concern Sentinel clients.
+pub struct SentinelNodes {
+    /// The running nodes that answer Sentinel clients, each with its report.
+    pub running: Vec<(ClientAddress, Vec<u8>)>,
+    /// The IDs of the members that are stopping or have not replied.
+    pub absent: Vec<u128>,
+    /// Whether this node is cut off from the majority.
+    pub is_cut_off: bool,
 }
 
 /// Where clients reach a node.

@@ -37,7 +37,7 @@ mod tasks;
 pub use error::Error;
 #[cfg(feature = "api")]
 pub use front_ends::OperatorServer;
-pub use front_ends::{ClientAddress, ClientServer, NodeReport};
+pub use front_ends::{ClientAddress, ClientServer, NodeReport, SentinelNodes};
 pub use settings::{ClusterSettings, LocalNode, multicast_group};
 #[cfg(not(feature = "replication"))]
 pub use standalone::{Cluster, ClusterStatus};

@@ -2,6 +2,10 @@
 //!
 //! Any node serves all data. With a Sentinel port, all nodes name the one that has been ready for longest as the master, so
 //! the master changes only when it fails. Without one, each ready node names itself.
+//!
+//! Invariant: clients are never led away from keys in local databases, which no other node has.
+
+use std::collections::BTreeSet;
 
 use mnemon_channels::{Audience as _, Kind};
 use parking_lot::Mutex;
@@ -32,13 +36,15 @@ pub struct SentinelView {
     /// The nodes that answer, including this one, with their ordinary RESP ports and their
     /// [reports](Host::sentinel_report). Below format level 18, the reports are empty.
     pub nodes: Vec<(ClusterNode, Vec<u8>)>,
+    /// The IDs of the members that do not answer.
+    pub absent: Vec<String>,
     /// Whether this node is separated from the majority.
     pub is_cut_off: bool,
     /// Whether it can serve clients otherwise.
     pub is_ready: bool,
 }
 
-/// What a node tells the others about itself.
+/// What a node tells the others about itself. A flag follows it if the node has keys in local databases.
 #[derive(Serialize, Deserialize)]
 struct Report {
     ready_since_ms: Option<u64>,
@@ -64,12 +70,48 @@ pub(crate) struct Sentinel {
 
 #[derive(Default)]
 struct State {
-    /// The ready nodes, starting with the one that has been ready for longest. Empty while this node is cut off.
+    /// The nodes that clients may use, starting with the one that has been ready for longest. Empty while this node is
+    /// cut off.
     ready: Vec<Instance>,
     ready_since_ms: Option<u64>,
+    /// Whether clients may use this node.
+    is_usable: bool,
     is_cut_off: bool,
     /// The last master that was known.
     master: Option<Instance>,
+    local_keys: LocalKeys,
+}
+
+/// Tracks which nodes have keys in local databases.
+#[derive(Default)]
+struct LocalKeys {
+    /// The IDs of the members that had some when they were last ready.
+    holders: BTreeSet<String>,
+    /// Whether a node that has some, or may have, is not ready.
+    is_holder_missing: bool,
+}
+
+impl LocalKeys {
+    fn update(&mut self, view: &SentinelView, is_db0_local: bool) {
+        let mut unready = BTreeSet::from_iter(&view.absent);
+        let mut holders = BTreeSet::new();
+        for (node, report) in &view.nodes {
+            match decode(report) {
+                (Report { ready_since_ms: None, .. }, _) => drop(unready.insert(&node.id)),
+                (_, has_keys) => holders.extend(has_keys.then(|| node.id.clone())),
+            }
+        }
+        // A node may have received its first keys after its last report, or before this node started.
+        let is_unknown = is_db0_local && holders.is_empty() && !view.absent.is_empty();
+        self.holders.retain(|id| unready.contains(id));
+        self.is_holder_missing = is_unknown || !self.holders.is_empty();
+        self.holders.extend(holders);
+    }
+
+    /// Whether clients may be sent to this node.
+    fn admits(&self, node: &str) -> bool {
+        !self.is_holder_missing && (self.holders.is_empty() || self.holders.contains(node))
+    }
 }
 
 impl Sentinel {
@@ -77,18 +119,23 @@ impl Sentinel {
         Self { settings, state: Mutex::default() }
     }
 
-    /// The ready nodes of a cluster, starting with the master, and whether this node is ready.
+    /// The ready nodes of a cluster, starting with the master, and whether clients may use this node.
     pub(crate) fn ready_nodes(&self) -> (Vec<Instance>, bool) {
         let state = self.state.lock();
-        (state.ready.clone(), state.ready_since_ms.is_some())
+        (state.ready.clone(), state.is_usable)
     }
+}
+
+/// Reads a report, and whether its node has keys in local databases.
+fn decode(report: &[u8]) -> (Report, bool) {
+    let unknown =
+        Report { ready_since_ms: Some(0), sentinel_port: None, announced: None, announced_sentinel: None };
+    postcard::take_from_bytes(report).map_or((unknown, false), |(report, flag)| (report, flag == [1]))
 }
 
 /// The node and the time since which it has been ready, unless it is not.
 fn ready_instance((node, report): &(ClusterNode, Vec<u8>)) -> Option<(u64, Instance)> {
-    let unknown =
-        Report { ready_since_ms: Some(0), sentinel_port: None, announced: None, announced_sentinel: None };
-    let report = postcard::from_bytes(report).unwrap_or(unknown);
+    let (report, _) = decode(report);
     let address = report.announced.unwrap_or_else(|| (node.host.clone(), node.port));
     let at_port = |port| report.announced_sentinel.unwrap_or_else(|| (address.0.clone(), port));
     let sentinel = report.sentinel_port.map_or_else(|| address.clone(), at_port);
@@ -107,7 +154,8 @@ impl Host {
             announced,
             announced_sentinel,
         };
-        Some((self.addr.port(), postcard::to_stdvec(&report).ok()?))
+        let has_local_keys = self.catalog.directory().has_local_keys();
+        Some((self.addr.port(), postcard::to_stdvec(&(report, has_local_keys)).ok()?))
     }
 
     /// The master, if this node has a Sentinel port and therefore calls itself a replica of another.
@@ -129,9 +177,20 @@ impl Host {
         ready.retain(|(_, node)| !view.is_cut_off && (view.is_ready || !node.is_this));
         ready.sort_by(|(one, first), (other, second)| (one, &first.id).cmp(&(other, &second.id)));
         let mut state = state.lock();
+        let was_missing = state.local_keys.is_holder_missing;
+        state.local_keys.update(view, !self.catalog.directory().is_replicated("db0"));
+        if state.local_keys.is_holder_missing && !was_missing && view.is_ready {
+            tracing::warn!(
+                "Sentinel clients do not fail over, because a node that is down may have keys in local databases; \
+                 replicate them with T.PLACE"
+            );
+        }
+        ready.retain(|(_, node)| state.local_keys.admits(&node.id));
         state.ready = ready.into_iter().map(|(_, node)| node).collect();
         state.ready_since_ms =
             state.ready_since_ms.or(Some(self.now_ms())).filter(|_| view.is_ready && !view.is_cut_off);
+        state.is_usable = state.ready_since_ms.is_some()
+            && view.nodes.iter().any(|(node, _)| node.is_this && state.local_keys.admits(&node.id));
         if !std::mem::replace(&mut state.is_cut_off, view.is_cut_off) && view.is_cut_off {
             tracing::warn!("cannot reach a majority; disconnecting Redis clients so that they fail over");
             self.client_registry.iter().for_each(|client| client.order(CloseReason::Outage));
@@ -151,8 +210,56 @@ impl Host {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    /// Which of the nodes a, b and c may be used. An upper-case letter is a ready node that has local keys.
+    fn usable(keys: &mut LocalKeys, running: &str, is_db0_local: bool) -> String {
+        let node = |name: char| {
+            let report = Report {
+                ready_since_ms: Some(1),
+                sentinel_port: None,
+                announced: None,
+                announced_sentinel: None,
+            };
+            let id = name.to_ascii_lowercase().to_string();
+            let node = ClusterNode { id, host: String::new(), port: 1, is_this: false };
+            (node, postcard::to_stdvec(&(report, name.is_uppercase())).unwrap())
+        };
+        let names = running.to_lowercase();
+        let absent = "abc".chars().filter(|name| !names.contains(*name)).map(String::from).collect();
+        let view =
+            SentinelView { nodes: running.chars().map(node).collect(), absent, ..SentinelView::default() };
+        keys.update(&view, is_db0_local);
+        names.chars().filter(|name| keys.admits(&name.to_string())).collect()
+    }
+
+    #[test]
+    fn clients_stay_with_the_node_that_has_local_keys() {
+        let mut keys = LocalKeys::default();
+        let steps = [
+            ("abc", "abc"),
+            ("bc", "bc"),
+            ("aBc", "b"),
+            ("Bc", "b"),
+            ("ac", ""),
+            ("aBc", "b"),
+            ("abc", "abc"),
+        ];
+        for (running, expected) in steps {
+            assert_eq!(usable(&mut keys, running, false), expected, "{running}");
+        }
+    }
+
+    #[test]
+    fn an_absent_node_may_have_keys_if_db0_is_local() {
+        let mut keys = LocalKeys::default();
+        for (running, expected) in [("bc", ""), ("abc", "abc"), ("Ab", "a"), ("ABc", "ab"), ("Bc", "")] {
+            assert_eq!(usable(&mut keys, running, true), expected, "{running}");
+        }
+    }
+
     #[test]
     fn the_encoding_is_pinned() {
-        mnemon_testkit::formats::pin_postcard::<super::Report>("sentinel_report");
+        mnemon_testkit::formats::pin_postcard::<Report>("sentinel_report");
     }
 }

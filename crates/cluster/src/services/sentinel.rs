@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Services;
 use super::client_ports::client_address;
-use crate::front_ends::ClientAddress;
+use crate::front_ends::SentinelNodes;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::placement::allocator::ClusterTables;
 
@@ -21,16 +21,16 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Updates the RESP server's view until the node stops.
 pub(crate) async fn watch(tables: Weak<ClusterTables>) {
     while let Some(tables) = tables.upgrade() {
-        let (nodes, is_cut_off) = look(&tables).await;
+        let nodes = look(&tables).await;
         if let Some(server) = tables.controller.services.clients() {
-            server.set_sentinel_nodes(nodes, is_cut_off);
+            server.set_sentinel_nodes(nodes);
         }
         drop(tables);
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn look(tables: &ClusterTables) -> (Vec<(ClientAddress, Vec<u8>)>, bool) {
+async fn look(tables: &ClusterTables) -> SentinelNodes {
     let (controller, members) = (&tables.controller, tables.controller.copies.members());
     let has_reports = tables.format_level() >= FormatLevel::SENTINEL_REPORTS;
     let request = if has_reports { Request::SentinelReport } else { Request::SentinelPort };
@@ -40,9 +40,11 @@ async fn look(tables: &ClusterTables) -> (Vec<(ClientAddress, Vec<u8>)>, bool) {
         tokio::join!(asking, timeout(ANSWER_WITHIN, controller.catalog.router().catch_up_on_tables()));
     // A read also fails during an election, and the voters may be a minority of the members.
     let is_cut_off = !matches!(read, Ok(Ok(()))) && replies.iter().flatten().count() * 2 <= members.len();
-    let running =
-        members.iter().zip(replies).filter(|(member, _)| !controller.peers.stopping.has(NodeId(member.node)));
-    let nodes = running.filter_map(|(member, reply)| {
+    let (running, absent): (Vec<_>, Vec<_>) = members
+        .iter()
+        .zip(replies)
+        .partition(|(member, reply)| reply.is_some() && !controller.peers.stopping.has(NodeId(member.node)));
+    let running = running.into_iter().filter_map(|(member, reply)| {
         let (port, report) = match reply? {
             Reply::ClientPort(port) => (port?, Vec::new()),
             Reply::SentinelReport(report) => report.map(|(port, report)| (port, report.into_vec()))?,
@@ -50,7 +52,8 @@ async fn look(tables: &ClusterTables) -> (Vec<(ClientAddress, Vec<u8>)>, bool) {
         };
         Some((client_address(member, port, controller.peers.own()), report))
     });
-    (nodes.collect(), is_cut_off)
+    let absent = absent.into_iter().map(|(member, _)| member.node).collect();
+    SentinelNodes { running: running.collect(), absent, is_cut_off }
 }
 
 async fn ask(services: &Services, node: NodeId, request: &Request) -> Option<Reply> {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use mnemon_cluster::{ClientAddress, ClientServer, Cluster, ClusterStatus};
+use mnemon_cluster::{ClientAddress, ClientServer, Cluster, ClusterStatus, SentinelNodes};
 use mnemon_resp::{ClusterMap, ClusterNode, Host, SentinelView, Topology};
 use mnemon_table::router::Protocol;
 
@@ -29,7 +29,11 @@ impl ClusterLink {
 }
 
 fn redis_node(ClientAddress { node, host, port, is_this }: ClientAddress) -> ClusterNode {
-    ClusterNode { id: format!("{node:032x}00000000"), host, port, is_this }
+    ClusterNode { id: redis_id(node), host, port, is_this }
+}
+
+fn redis_id(node: u128) -> String {
+    format!("{node:032x}00000000")
 }
 
 impl Topology for ClusterLink {
@@ -60,12 +64,13 @@ impl ClientServer for ClusterLink {
         }
     }
 
-    fn set_sentinel_nodes(&self, nodes: Vec<(ClientAddress, Vec<u8>)>, is_cut_off: bool) {
+    fn set_sentinel_nodes(&self, SentinelNodes { running, absent, is_cut_off }: SentinelNodes) {
         let Some(host) = self.host.upgrade() else { return };
-        let is_ready = nodes.iter().any(|(node, _)| node.is_this)
+        let is_ready = running.iter().any(|(node, _)| node.is_this)
             && self.cluster.failure().or_else(|| self.cluster.disc_failure()).is_none()
             && host.catalog().loading().is_empty();
-        let nodes = nodes.into_iter().map(|(node, report)| (redis_node(node), report)).collect();
-        host.set_sentinel_view(&SentinelView { nodes, is_cut_off, is_ready });
+        let nodes = running.into_iter().map(|(node, report)| (redis_node(node), report)).collect();
+        let absent = absent.into_iter().map(redis_id).collect();
+        host.set_sentinel_view(&SentinelView { nodes, absent, is_cut_off, is_ready });
     }
 }
