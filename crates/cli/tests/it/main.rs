@@ -14,6 +14,7 @@ mod console;
 mod copies;
 mod crash;
 mod data;
+mod default_copies;
 mod deploy;
 mod diagnostics;
 mod discovery;

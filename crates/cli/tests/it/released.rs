@@ -33,8 +33,8 @@ fn node_command(commit: &str, place: &Path, name: &str) -> Command {
 }
 
 /// Starts the three nodes of a fixture on free ports. Each is given the new addresses of those before it.
-fn start_cluster(commit: &str) -> Vec<Running> {
-    let place = place(&format!("released-cluster-{commit}"));
+fn start_cluster(commit: &str, flags: &[&str]) -> Vec<Running> {
+    let place = place(&format!("released-cluster-{commit}{}", flags.concat()));
     let mut nodes = Vec::new();
     for name in NODES {
         mnemon_testkit::unpack_fixture(&fixture(commit, name), &place.join(name));
@@ -42,7 +42,7 @@ fn start_cluster(commit: &str) -> Vec<Running> {
         if !nodes.is_empty() {
             command.args(["--join", &Vec::from_iter(nodes.iter().map(cluster_address)).join(",")]);
         }
-        nodes.push(Running::start(command.args(["--cluster", "127.0.0.1:0"])));
+        nodes.push(Running::start(command.args(["--cluster", "127.0.0.1:0"]).args(flags)));
     }
     nodes.iter().for_each(|node| wait_until(|| is_ready(node)));
     nodes

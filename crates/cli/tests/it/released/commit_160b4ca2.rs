@@ -8,7 +8,9 @@ use super::rows::ask;
 use super::tables::{check_reopened_tables, check_restored_tables, info};
 use super::{NODES, connect_all, fixture, start_cluster};
 use crate::backup::done;
-use crate::cluster::{Cluster, refusal};
+use crate::cluster::{Cluster, LOCAL, refusal};
+use crate::default_copies::has_local_data_alarm;
+use crate::process::wait_until;
 
 pub(super) const COMMIT: &str = "160b4ca2";
 
@@ -65,7 +67,7 @@ fn the_fixture_has_patches_and_retired_groups() {
 
 #[test]
 fn the_directories_open_with_every_row_and_keep_their_settings() {
-    let nodes = start_cluster(COMMIT);
+    let nodes = start_cluster(COMMIT, &[]);
     let mut clients = connect_all(&nodes);
     check_reopened_tables(&mut clients);
     check_patched(&mut clients[0], "local_patched");
@@ -82,11 +84,39 @@ fn the_directories_open_with_every_row_and_keep_their_settings() {
     // A new table with the placement of a retired group gets another group.
     ask(&mut clients[0], "T.CREATE retired2 COPIES 3");
     assert!(ask(&mut clients[2], "T.MATCH retired2 {}").is_empty());
+
+    wait_until(|| nodes.iter().all(has_local_data_alarm));
+    ask(&mut clients[0], "T.CREATE before_choice");
+    assert_eq!(info(&mut clients[0], "before_choice", "placement").as_deref(), Some("local"));
+    let chosen = done(&nodes[2], &["ctl", "default-copies", "all"]);
+    assert!(chosen.contains("db0 stays local"), "{chosen}");
+    wait_until(|| !nodes.iter().any(has_local_data_alarm));
+    check_default_is_all(&mut clients);
+}
+
+#[test]
+fn the_setting_chooses_the_default_placement_of_the_upgraded_cluster() {
+    let nodes = start_cluster(COMMIT, &["--default-copies", "all"]);
+    let mut clients = connect_all(&nodes);
+    wait_until(|| {
+        clients.iter_mut().all(|client| info(client, "db15", "placement").as_deref() == Some("all"))
+    });
+    check_default_is_all(&mut clients);
+    assert!(!nodes.iter().any(has_local_data_alarm));
+}
+
+/// New tables and the databases that were empty are shared, and the local keys have stayed where they were.
+fn check_default_is_all(clients: &mut [Connection]) {
+    ask(&mut clients[0], "T.CREATE after_choice");
+    for (table, copies) in [("after_choice", "all"), ("db15", "all"), ("db0", "local")] {
+        assert_eq!(info(&mut clients[1], table, "placement").as_deref(), Some(copies), "{table}");
+    }
+    assert_eq!(ask(&mut clients[1], "GET only_on"), ["n2"]);
 }
 
 #[test]
 fn the_cluster_backup_restores_every_row() {
-    let mut cluster = Cluster::found("released-plain-cluster-backup", &["--default-copies", "local"]);
+    let mut cluster = Cluster::found("released-plain-cluster-backup", LOCAL);
     cluster.join();
     cluster.join();
     let backup = fixture(COMMIT, "cluster.backup").display().to_string();

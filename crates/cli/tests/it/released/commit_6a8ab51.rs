@@ -51,7 +51,7 @@ const TABLES: [(&str, Stored, &str); 35] = [
 
 #[test]
 fn the_directories_of_a_cluster_of_commit_6a8ab51_open_with_every_row() {
-    let nodes = start_cluster(COMMIT);
+    let nodes = start_cluster(COMMIT, &[]);
     let mut clients = connect_all(&nodes);
     for (name, stored, _) in TABLES {
         check_reopened(&mut clients, name, stored);

@@ -9,7 +9,7 @@ pub(super) const COMMIT: &str = "a1d9499a";
 
 #[test]
 fn the_directories_open_with_every_row_and_finish_their_job_and_transaction() {
-    let nodes = start_cluster(COMMIT);
+    let nodes = start_cluster(COMMIT, &[]);
     check_reopened_tables(&mut connect_all(&nodes));
 }
 
