@@ -7,7 +7,8 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     let version = env!("CARGO_PKG_VERSION");
     let version = commit().map_or_else(|| version.to_owned(), |commit| format!("{version} ({commit})"));
-    println!("cargo:rustc-env=MNEMON_VERSION={version}");
+    // `cargo run` passes this variable to the program, which reads its settings from those that begin with `MNEMON_`.
+    println!("cargo:rustc-env=VERSION_WITH_COMMIT={version}");
 }
 
 /// The checked-out commit. `None` if this package is not in Mnemon's own checkout, for example when it is

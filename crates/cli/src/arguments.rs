@@ -33,7 +33,7 @@ use crate::values::{address, bytes, durability, host_name, listen_address, nonze
 
 /// An in-memory database for Redis clients: tables, queries and transactions.
 #[derive(Debug, Parser)]
-#[command(name = "mnemon", version = env!("MNEMON_VERSION"), disable_help_subcommand = true)]
+#[command(name = "mnemon", version = env!("VERSION_WITH_COMMIT"), disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -53,6 +53,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_build_script_sets_no_variable_that_looks_like_a_setting() {
+        assert!(!include_str!("../build.rs").contains(&format!("rustc-env={PREFIX}")));
+    }
+
+    #[test]
     fn only_misspelt_variables_get_a_warning() {
         let variables = [
             ("MNEMON_BACKUP_KEYFILE", "secret"),
