@@ -47,6 +47,7 @@ use std::task::Waker;
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
 use mnemon_store::group::MAX_COMMIT_BYTES;
+use mnemon_table::router::Rejected;
 use mnemon_table::{SubscriptionStart, Table};
 
 use crate::answer::Answer;
@@ -377,7 +378,17 @@ impl Session {
         {
             return execution;
         }
-        self.run_here(command, args)
+        match self.run_here(command, args) {
+            // A move may have begun since the check above.
+            Execution::Done(Answer::Failed(Failure::Rejected(Rejected::Locked), _))
+                if command.family == Family::Table
+                    && matches!(command.run, Run::Data(_))
+                    && !self.serves_node =>
+            {
+                Execution::Later(self.routed(command, args).run())
+            }
+            execution => execution,
+        }
     }
 
     /// Runs a command on this node's data.

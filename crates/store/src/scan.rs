@@ -131,7 +131,8 @@ impl Scan {
             }
             Source::Index(id) => {
                 let no_index = || StoreError::NoIndex { table: copy.id(), index: id.clone() };
-                let index = copy.index(&id).ok_or_else(no_index)?;
+                let index =
+                    copy.index(&id).ok_or_else(|| copy.check_open().err().unwrap_or_else(no_index))?;
                 let clock = at.map_or_else(|| store.clock(), Snapshot::clock);
                 if !index.serves(clock) {
                     return Err(no_index());

@@ -160,10 +160,11 @@ impl TableVersion {
     /// other nodes.
     fn check_accepts_writes(&self) -> Result<(), TableError> {
         match self.check_writable() {
-            Err(TableError::NoCopy { .. } | TableError::Unsupported { .. }) if self.is_remote() => {
-                if self.is_read_only() { Err(TableError::ReadOnly(self.name())) } else { Ok(()) }
-            }
-            answer => answer,
+            Err(TableError::NoCopy { .. } | TableError::Unsupported { .. }) if self.is_remote() => {}
+            // The commit follows the move.
+            Err(TableError::Transforming(_)) if self.has_gone_on() => {}
+            answer => return answer,
         }
+        if self.is_read_only() { Err(TableError::ReadOnly(self.name())) } else { Ok(()) }
     }
 }

@@ -122,8 +122,9 @@ impl TableVersion {
     /// `NoTable`, `NoQuorum`, `Loading`.
     pub async fn current_info(&self) -> Result<TableInfo, TableError> {
         let request = self.info_cache.lock().begin_request();
-        let info = match self.caught_up_rows().await? {
-            Some(rows) => rows.check_exists().map(|()| rows.info())?,
+        let here = self.caught_up_rows().await?.map(|rows| rows.check_exists().map(|()| rows.info()));
+        let info = match here.filter(|_| !self.has_gone_on()) {
+            Some(info) => info?,
             None => self.ask(Request::Info).await?.info()?,
         };
         self.info_cache.lock().store(request, info.clone());

@@ -7,10 +7,11 @@
 mod expiry;
 pub(crate) mod writes;
 
-use mnemon_store::Kind;
+use mnemon_store::{Kind, Snapshot};
 use mnemon_term::{RecordRef, Term};
 
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::local::reading::{self, KeyRange, Step};
 use crate::local::view::SnapshotView;
 use crate::object::Object;
@@ -30,11 +31,12 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn count_rows(&self) -> Result<u64, TableError> {
-        let Some(rows) = self.settled_rows(None).await? else {
-            return self.ask(Request::Size).await?.size();
-        };
-        rows.check_exists()?;
-        Ok(rows.size() as u64)
+        if let Some(rows) = self.settled_rows(None).await?
+            && let Some(size) = unless_moved(self, rows.check_exists().and_then(|()| rows.try_size()))
+        {
+            return Ok(size? as u64);
+        }
+        self.ask(Request::Size).await?.size()
     }
 
     /// Like `LocalTable::info`, for the whole table on whichever nodes store it. Sends one request per
@@ -43,8 +45,8 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn info_anywhere(&self) -> Result<TableInfo, TableError> {
-        match self.here() {
-            Some(rows) => Ok(rows.info()),
+        match self.here().map(LocalTable::info).filter(|_| !self.has_gone_on()) {
+            Some(info) => Ok(info),
             None => self.ask(Request::Info).await?.info(),
         }
     }
@@ -54,10 +56,12 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn read(&self, key: &Term) -> Result<Option<Object>, TableError> {
-        let Some(rows) = self.settled_rows(Some(key)).await? else {
-            return Ok(self.lookup(key).await?.into_iter().next());
-        };
-        rows.dirty_read(key)
+        if let Some(rows) = self.settled_rows(Some(key)).await?
+            && let Some(found) = unless_moved(self, rows.dirty_read(key))
+        {
+            return found;
+        }
+        Ok(self.lookup(key).await?.into_iter().next())
     }
 
     /// All records under a key.
@@ -68,26 +72,27 @@ impl TableVersion {
         if let Some(found) = self.lookup_here(key).await {
             return found;
         }
-        let Some(rows) = self.settled_rows(Some(key)).await? else {
-            return self.ask(Request::Read(Read::Lookup(key.clone()))).await?.objects();
-        };
-        rows.dirty_lookup(key)
+        if let Some(rows) = self.settled_rows(Some(key)).await?
+            && let Some(found) = unless_moved(self, rows.dirty_lookup(key))
+        {
+            return found;
+        }
+        self.ask(Request::Read(Read::Lookup(key.clone()))).await?.objects()
     }
 
     /// Returns the current first, last, next or previous key.
     async fn step_latest(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
-        let Some(rows) = self.settled_rows(None).await? else {
-            if let Some(key) = key
-                && let Some(next) = self.next_in_partition(key).await
-            {
-                return Ok(Some(next));
-            }
-            return self
-                .ask(Request::Read(Read::Step(step, key.cloned().into_iter().collect())))
-                .await?
-                .key();
-        };
-        rows.step(step, key)
+        if let Some(rows) = self.settled_rows(None).await?
+            && let Some(found) = unless_moved(self, rows.step(step, key))
+        {
+            return found;
+        }
+        if let Some(key) = key
+            && let Some(next) = self.next_in_partition(key).await
+        {
+            return Ok(Some(next));
+        }
+        self.ask(Request::Read(Read::Step(step, key.cloned().into_iter().collect()))).await?.key()
     }
 
     /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
@@ -127,10 +132,9 @@ impl TableVersion {
     /// # Errors
     /// `Unsupported` for other kinds, `SnapshotExpired`.
     pub async fn range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
-        let Some(rows) = self.caught_up_rows().await? else {
+        let Some((rows, snapshot)) = pinned_rows(self).await? else {
             return self.search_anywhere(Read::Range(range.clone())).await?.objects();
         };
-        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::range(&mut SnapshotView::new(rows.store(), &snapshot), rows, range)
     }
 
@@ -139,14 +143,11 @@ impl TableVersion {
     /// # Errors
     /// `NoIndex`, `SnapshotExpired`.
     pub async fn index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
-        let Some(rows) = self.caught_up_rows().await? else {
+        let Some((rows, snapshot)) = pinned_rows(self).await? else {
             let request = Read::Index { attribute: attribute.to_owned(), value: value.clone() };
             return self.search_anywhere(request).await?.objects();
         };
-        // Indexes are built after loading, so report a loading table before looking for the index.
-        rows.check_exists()?;
         let attribute = rows.index_on(attribute)?;
-        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::index_read(&mut SnapshotView::new(rows.store(), &snapshot), rows, &attribute, value)
     }
 
@@ -155,10 +156,9 @@ impl TableVersion {
     /// # Errors
     /// `SnapshotExpired`.
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
-        let Some(rows) = self.caught_up_rows().await? else {
+        let Some((rows, snapshot)) = pinned_rows(self).await? else {
             return self.search_anywhere(Read::Match(pattern.clone())).await?.objects();
         };
-        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::match_object(&mut SnapshotView::new(rows.store(), &snapshot), rows, pattern)
     }
 
@@ -167,10 +167,9 @@ impl TableVersion {
     /// # Errors
     /// `SnapshotExpired`.
     pub async fn select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
-        let Some(rows) = self.caught_up_rows().await? else {
+        let Some((rows, snapshot)) = pinned_rows(self).await? else {
             return Box::pin(selection::select_elsewhere(self, query)).await;
         };
-        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         selection::select(&mut SnapshotView::new(rows.store(), &snapshot), rows, query)
     }
 
@@ -198,14 +197,29 @@ impl TableVersion {
         if let Some(of) = self.partitions().filter(|_| self.kind() == Kind::OrderedSet) {
             return self.fold_in_order(of, start, step).await;
         }
-        let Some(rows) = self.caught_up_rows().await? else {
+        let Some((rows, snapshot)) = pinned_rows(self).await? else {
             let (mut scan, mut sum) = (RecordScan::new(self.owner()), start);
             while let Some(page) = scan.next_page().await? {
                 sum = page.iter().fold(sum, &mut step);
             }
             return Ok(sum);
         };
-        let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::fold(&mut SnapshotView::new(rows.store(), &snapshot), rows, start, step)
     }
+}
+
+/// Like [`TableVersion::caught_up_rows`], with a snapshot that keeps a later move from freeing the rows.
+async fn pinned_rows(version: &TableVersion) -> Result<Option<(&LocalTable, Snapshot)>, TableError> {
+    let Some(rows) = version.caught_up_rows().await? else { return Ok(None) };
+    let snapshot = rows.settled_snapshot(READ_DEADLINE_MS).await;
+    if version.has_gone_on() { Ok(None) } else { Ok(Some((rows, snapshot?))) }
+}
+
+/// The result of a read without a snapshot. `None` if it failed after a move, which frees the old rows.
+#[inline]
+pub(crate) fn unless_moved<T>(
+    version: &TableVersion,
+    found: Result<T, TableError>,
+) -> Option<Result<T, TableError>> {
+    (found.is_ok() || !version.has_gone_on()).then_some(found)
 }

@@ -106,6 +106,10 @@ impl RecordScan {
             return Streams::open(&self.table, &self.query).await.map(Source::Streams);
         };
         let snapshot = rows.settled_snapshot(SNAPSHOT_TTL_MS).await?;
+        if rows.has_gone_on() {
+            // The snapshot is too recent to keep these rows.
+            return Err(TableError::Transforming(rows.name()));
+        }
         Ok(Source::Replica(rows.kept(), snapshot, MatchingRows::new(rows, self.query.clone())?))
     }
 

@@ -12,6 +12,7 @@ use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::local::view::{CurrentView, Span, View, Walk};
 use crate::object::{Object, objects};
+use crate::operations::unless_moved;
 use crate::router::remote::Request;
 use crate::table::Table;
 use crate::table_version::TableVersion;
@@ -87,9 +88,13 @@ impl Table {
     pub fn records_after<'f>(&'f self, mut key: Option<&'f Term>, count: usize) -> Boxed<'f, Vec<Object>> {
         Box::pin(async move {
             let table: &TableVersion = self;
-            if let Some(rows) = table.settled_rows(None).await? {
-                rows.check_exists()?;
-                return rows.records_after_here(key, count);
+            if let Some(rows) = table.settled_rows(None).await?
+                && let Some(found) = unless_moved(
+                    table,
+                    rows.check_exists().and_then(|()| rows.records_after_here(key, count)),
+                )
+            {
+                return found;
             }
             table.router.require_level(FormatLevel::RECORD_PAGES).await?;
             let first = table.partitions().zip(key).map_or(0, |(of, key)| of.of_key_bytes(&table.key(key)));

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
 use mnemon_store::Durability;
+use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{Detail, Event, Reshape, Table, TableError, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
@@ -515,4 +516,59 @@ async fn a_record_that_cannot_be_transformed_leaves_a_table_on_disc_as_it_was() 
         .transform_table("t", ram, |_| -> Result<Record, TableError> { panic!("not asked") })
         .await;
     assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
+}
+
+/// Each call resolves the table's rows when it is made, and runs only after they have moved and been freed.
+#[tokio::test]
+async fn operations_that_a_whole_move_overtakes_use_the_new_rows() {
+    let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
+    let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
+    let table = held.catalog.directory().replica("t").expect("the table");
+    let (key, all, batch) = (Term::Int(1), Query::all(), [record(1)]);
+    let rows = table.local().expect("a replica");
+    let (read, lookup, first) = (table.read(&key), table.lookup(&key), table.first());
+    let (count, info, current) = (table.count_rows(), table.info_anywhere(), table.current_info());
+    let (indexed, selected) = (table.index_read("group", &key), table.select(&all));
+    let folded = table.fold(0, |count, _| count + 1);
+    let (write, write_all) = (table.write(batch[0].as_ref()), table.write_all(&batch));
+    let (delete, clear) = (table.delete(&key), table.clear());
+
+    held.catalog
+        .admin()
+        .change_table_storage("t", Storage::DiscOnly, Durability::Commit)
+        .await
+        .expect("a move");
+    held.catalog.maintenance().maintain();
+    assert!(rows.copy().is_gone());
+
+    let (size, in_group) = (ROWS as usize, (ROWS / GROUPS) as usize);
+    assert!(read.await.expect("read").is_some() && first.await.expect("first").is_some());
+    assert_eq!(lookup.await.expect("lookup").len(), 1);
+    assert_eq!((count.await, folded.await), (Ok(ROWS as u64), Ok(ROWS)));
+    assert_eq!((info.await.expect("info").size, current.await.expect("info").size), (size, size));
+    assert_eq!(indexed.await.expect("index_read").len(), in_group);
+    assert_eq!(selected.await.expect("select").len(), size);
+    assert!(rows.dirty_read(&key).expect("dirty_read").is_some());
+    assert_eq!(rows.dirty_index_read("group", &key).expect("dirty_index_read").len(), in_group);
+    write.await.expect("write");
+    write_all.await.expect("write_all");
+    assert_eq!((delete.await, clear.await), (Ok(true), Ok(ROWS as u64 - 1)));
+}
+
+#[tokio::test]
+async fn a_move_does_not_free_the_rows_of_a_running_scan() {
+    let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
+    let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
+    let table = held.catalog.directory().replica("t").expect("the table");
+    let rows = table.local().expect("a replica");
+    let admin = held.catalog.admin();
+    // No commit follows this snapshot if the move has no rows to copy.
+    table.clear().await.expect("clear");
+    let snapshot = rows.snapshot().expect("a snapshot");
+    admin.change_table_storage("t", Storage::DiscOnly, Durability::Commit).await.expect("a move");
+    held.catalog.maintenance().maintain();
+    assert!(!rows.copy().is_gone());
+    drop(snapshot);
+    held.catalog.maintenance().maintain();
+    assert!(rows.copy().is_gone());
 }

@@ -13,7 +13,7 @@ pub(crate) struct MovedTables(Mutex<Vec<Moved>>);
 
 /// A table whose rows have moved.
 struct Moved {
-    /// The clock of the last commit before the move, or `None` until the move completes.
+    /// Snapshots before this clock may read the old rows. `None` until the move completes.
     clock: Option<u64>,
     /// The table's previous ID.
     id: TableId,
@@ -69,7 +69,7 @@ impl MovedTables {
         self.0.lock().iter().find(|moved| moved.id == id).map(|moved| moved.table.name())
     }
 
-    /// Records that snapshots from `clock` on see the successor of a table.
+    /// Records that snapshots from `clock` on read only the successor of a table.
     pub(super) fn complete_move(&self, old: &Arc<Table>, clock: u64) {
         for moved in self.0.lock().iter_mut().filter(|moved| Arc::ptr_eq(&moved.table, old)) {
             moved.clock = Some(clock);

@@ -82,8 +82,7 @@ impl LocalTable {
     /// `NoTable`, `Loading`, `Damaged`, `Transforming`; `Disc` for rows on disk.
     #[inline]
     pub fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
-        self.check_exists()?;
-        CurrentView(self.store()).row(self, key)
+        read_current(self, |view, rows| view.row(rows, key))
     }
 
     /// The record under a key, from this node's copy. One short lock; no allocation beyond the key's bytes.
@@ -91,8 +90,7 @@ impl LocalTable {
     /// # Errors
     /// `NoTable`.
     pub fn dirty_read(&self, key: &Term) -> Result<Option<Object>, TableError> {
-        self.check_exists()?;
-        reading::read(&mut CurrentView(self.store()), self, key)
+        read_current(self, |view, rows| reading::read(view, rows, key))
     }
 
     /// All records under a key, from this node's copy.
@@ -100,8 +98,7 @@ impl LocalTable {
     /// # Errors
     /// `NoTable`.
     pub fn dirty_lookup(&self, key: &Term) -> Result<Vec<Object>, TableError> {
-        self.check_exists()?;
-        reading::lookup(&mut CurrentView(self.store()), self, key)
+        read_current(self, |view, rows| reading::lookup(view, rows, key))
     }
 
     /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
@@ -137,8 +134,7 @@ impl LocalTable {
     }
 
     pub(crate) fn step(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
-        self.check_exists()?;
-        reading::step(&mut CurrentView(self.store()), self, step, key)
+        read_current(self, |view, rows| reading::step(view, rows, step, key))
     }
 
     /// Like [`range`](crate::TableVersion::range), without a snapshot.
@@ -146,8 +142,7 @@ impl LocalTable {
     /// # Errors
     /// Same as `range`.
     pub fn dirty_range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
-        self.check_exists()?;
-        reading::range(&mut CurrentView(self.store()), self, range)
+        read_current(self, |view, rows| reading::range(view, rows, range))
     }
 
     /// Like [`index_read`](crate::TableVersion::index_read), without a snapshot.
@@ -155,9 +150,7 @@ impl LocalTable {
     /// # Errors
     /// Same as `index_read`.
     pub fn dirty_index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
-        self.check_exists()?;
-        let attribute = self.index_on(attribute)?;
-        reading::index_read(&mut CurrentView(self.store()), self, &attribute, value)
+        read_current(self, |view, rows| reading::index_read(view, rows, &rows.index_on(attribute)?, value))
     }
 
     /// Like [`match_object`](crate::TableVersion::match_object), without a snapshot.
@@ -165,8 +158,7 @@ impl LocalTable {
     /// # Errors
     /// Same as `match_object`.
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
-        self.check_exists()?;
-        reading::match_object(&mut CurrentView(self.store()), self, pattern)
+        read_current(self, |view, rows| reading::match_object(view, rows, pattern))
     }
 
     /// Like [`select`](crate::TableVersion::select), without a snapshot.
@@ -174,7 +166,32 @@ impl LocalTable {
     /// # Errors
     /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
-        self.check_exists()?;
-        selection::select(&mut CurrentView(self.store()), self, query)
+        read_current(self, |view, rows| selection::select(view, rows, query))
     }
+}
+
+/// Runs a read without a snapshot. If a local table's rows move and are freed meanwhile, repeats it on the new ones.
+#[inline]
+fn read_current<T>(
+    rows: &LocalTable,
+    read: impl Fn(&mut CurrentView<'_>, &LocalTable) -> Result<T, TableError>,
+) -> Result<T, TableError> {
+    let read =
+        |rows: &LocalTable| rows.check_exists().and_then(|()| read(&mut CurrentView(rows.store()), rows));
+    read(rows).or_else(|cause| read_successor(rows, cause, &read))
+}
+
+#[cold]
+fn read_successor<T>(
+    rows: &LocalTable,
+    cause: TableError,
+    read: &dyn Fn(&LocalTable) -> Result<T, TableError>,
+) -> Result<T, TableError> {
+    // A replicated successor may lag, and a transformed one may encode keys and records differently.
+    let is_equivalent = |next: &&LocalTable| {
+        !std::ptr::eq(*next, rows) && !next.id().is_shared() && next.schema().has_records_of(&rows.schema())
+    };
+    let table = rows.owner();
+    let Some(next) = table.here().filter(is_equivalent) else { return Err(cause) };
+    read(next).or_else(|cause| read_successor(next, cause, read))
 }

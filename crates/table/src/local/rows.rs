@@ -78,6 +78,8 @@ impl LocalTable {
             Some(index) => Ok(index.clone()),
             // The router retries the read until the partition has built the index.
             None if self.expects_index(place) => Err(TableError::Transforming(self.name())),
+            // A move frees the indexes together with the rows.
+            None if self.copy().is_gone() => Err(self.unavailable_error()),
             None => Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() }),
         }
     }

@@ -87,17 +87,14 @@ impl DirectoryWriter<'_> {
         if let Some((old, new)) = old.here().zip(new.here()) {
             old.hand_over_subscribers(new);
         }
-        // A move to another store does not advance the old one's clock, so its newest snapshots need the old rows too.
-        let old_store = old.first_version().store();
-        self.shared
-            .moved
-            .complete_move(old, old_store.clock() + u64::from(!std::ptr::eq(old_store, new.store())));
         if !old.first_version().id().is_shared()
             && let Some(old) = old.here()
         {
             self.local.store().release_pending_bytes(old.copy());
         }
         old.redirect_to(new.clone());
+        // Every snapshot that was opened before the redirection may be reading the old rows.
+        self.shared.moved.complete_move(old, old.first_version().store().clock() + 1);
         if !old.first_version().is_numbered() {
             self.set_replica(name, Some(new.clone()));
         }

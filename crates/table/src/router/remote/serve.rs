@@ -107,7 +107,10 @@ impl LocalTable {
     async fn execute(&self, request: &Request, epoch: u64) -> Result<Reply, TableError> {
         match request {
             Request::Schema => Ok(Reply::Flag(true)),
-            Request::Size => self.row_barrier(None).await.map(|()| Reply::of_count(self.size() as u64)),
+            Request::Size => {
+                self.row_barrier(None).await?;
+                Ok(Reply::of_count(self.try_size()? as u64))
+            }
             Request::Info => {
                 self.read_barrier().await?;
                 self.await_writers_briefly().await;
