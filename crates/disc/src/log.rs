@@ -1,5 +1,5 @@
 //! The write-ahead log. Each node has one log. Any thread may append to it, and a single committer writes and
-//! syncs it.
+//! syncs it. A caller that needs only the write does it itself.
 //!
 //! Invariants:
 //! - Entries become durable in sequence number order: if an entry is durable, so are all earlier ones.
@@ -11,7 +11,7 @@
 //!
 //! A commit has three steps. Call [`Log::reserve`] before taking any lock: it may wait for the disk, and
 //! fails if there is no space. Call [`Log::append`] under the row locks: it copies in memory and does no I/O.
-//! Then release the locks and wait on [`Log::synced`].
+//! Then release the locks and wait on [`Log::synced`] or [`Log::written`].
 //!
 //! Entries belong to streams, so that several logical logs (one per Raft group, for example) can share syncs.
 //! A stream can truncate its suffix and purge its prefix. The log does not interpret entries.
@@ -30,6 +30,7 @@ mod shared;
 mod state;
 mod statistics;
 mod synced;
+mod tail;
 mod unsynced;
 mod worker_run;
 mod workers;
@@ -59,6 +60,7 @@ use committer::WRITE_AT_BYTES;
 use frame::FrameKind;
 use shared::Shared;
 use state::{CommitterState, LogState, capacity, cost};
+use synced::Survives;
 
 /// The size from which an entry is likely to need more segments than are preallocated.
 const LARGE_ENTRY: usize = 1 << 20;
@@ -292,7 +294,19 @@ impl Log {
     /// Returns a future (which also supports blocking) that completes when the entry is durable. Polling it
     /// triggers an immediate sync, regardless of the durability requested at append time.
     pub fn synced(&self, position: Position) -> Synced {
-        Synced::new(self.shared.clone(), position.last)
+        Synced::new(self.shared.clone(), position.last, Survives::PowerLoss)
+    }
+
+    /// Like [`Log::synced`], but completes when the entry is written to the operating system, and so survives the end
+    /// of this process. It yields once, and then writes all pending entries with one call, even during a sync.
+    pub fn written(&self, position: Position) -> Synced {
+        Synced::new(self.shared.clone(), position.last, Survives::ProcessExit)
+    }
+
+    /// The first sequence number that is not written to the operating system.
+    #[must_use]
+    pub fn written_until(&self) -> u64 {
+        self.shared.written.until()
     }
 
     /// Like [`Log::synced`], for all entries below `sequence`.

@@ -50,6 +50,11 @@ pub trait Volume {
     /// How long syncs have been pending without any of them completing.
     fn stalled_for(&self) -> Duration;
 
+    /// Identifies the current boot of the machine, if possible. Unsynced writes are lost only between boots.
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
+
     /// Removes a directory and everything in it.
     ///
     /// # Errors
@@ -142,6 +147,10 @@ impl Volume for FileSystem {
 
     fn stalled_for(&self) -> Duration {
         SYNCS.stalled_for()
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().filter(|id| !id.is_empty())
     }
 
     fn remove(&self, directory: &Path) -> io::Result<()> {

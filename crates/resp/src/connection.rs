@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::Either;
+use mnemon_table::WriteMark;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::answer::Answer;
@@ -89,6 +90,8 @@ pub(crate) struct Connection<S> {
     recorded_buffer_bytes: usize,
     /// The window in which [`Coalescing`](crate::coalescing::Coalescing) last counted this client.
     seen: u64,
+    /// The point since which this client's commands may have committed.
+    write_mark: WriteMark,
 }
 
 impl<S> Drop for Connection<S> {
@@ -151,6 +154,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             stalled: false,
             recorded_buffer_bytes: 0,
             seen: 0,
+            write_mark: WriteMark::new(&host.catalog),
             host,
         };
         connection.reload_bounds();
@@ -170,6 +174,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let mut unshared = 0;
         loop {
             let first = self.output.end();
+            self.write_mark = WriteMark::new(&self.host.catalog);
             let (turn, commands) = self.run_batch();
             self.show();
             self.record_buffer_size();

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use mnemon_table::WriteMark;
+
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, find, flag};
@@ -66,7 +68,18 @@ impl Host {
         if find(args.name()).is_some_and(needs_connection) {
             return Reply::error("ERR this command needs a dedicated connection; use `mnemon shell`");
         }
-        decoded(&session.answer(args).await)
+        let mut mark = WriteMark::new(&self.catalog);
+        let answer = session.answer(args).await;
+        let unsynced = session.take_touched().then(|| self.catalog.unsynced()).flatten();
+        for durable in [mark.advance(&self.catalog), unsynced].into_iter().flatten() {
+            if let Err(cause) = durable.await {
+                return Reply::error(format!(
+                    "OUTCOMEUNKNOWN the disk failed before the command was synced: {cause}; check whether it \
+                     was applied before retrying"
+                ));
+            }
+        }
+        decoded(&answer)
     }
 
     /// Describes the change that a command would make: its name and tables, but never the data. Returns

@@ -12,11 +12,11 @@ pub enum Durability {
     /// failure that the disk survives.
     #[default]
     Commit,
-    /// Sync within this many milliseconds; 1,000 matches Redis's `everysec`. The commit survives a process
-    /// crash once it has been written to the operating system, which takes a few milliseconds.
+    /// Sync within this many milliseconds; 1,000 matches Redis's `everysec`. The commit is written to
+    /// the operating system before it is acknowledged, so only a machine crash can lose it.
     Interval(u32),
-    /// Do not request a sync. The commit becomes durable with the sync of another commit, or when the
-    /// operating system writes it to disk.
+    /// Like `Interval`, but without requesting a sync. The commit becomes durable with the sync of another
+    /// commit, or when the operating system writes it to disk.
     None,
 }
 

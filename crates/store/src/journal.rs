@@ -33,6 +33,8 @@ pub(crate) struct Journal {
     /// One past the sequence number of the last entry that must be synced before it is acknowledged, or 0 if
     /// there is no such entry.
     awaited: AtomicU64,
+    /// Like `awaited`, for the entries that must only be written to the operating system.
+    awaited_write: AtomicU64,
     /// Counts deleting commits and schema changes.
     deletions: AtomicU64,
 }
@@ -48,12 +50,44 @@ pub(crate) struct PendingEntry<'j> {
     purpose: Purpose,
 }
 
-/// The position of an appended entry, if the caller must wait for it to be durable.
-pub(crate) type Appended = Option<Position>;
+/// The position and the durability of a commit's entry, if it has one.
+pub(crate) type Appended = Option<(Position, Durability)>;
+
+/// A point in a store's history, for a caller that takes its results with [`applied`](crate::CommitResult::applied).
+#[derive(Clone, Copy, Debug)]
+pub struct WriteMark(u64);
+
+impl WriteMark {
+    /// Marks the present.
+    #[must_use]
+    #[inline]
+    pub fn new(store: &Store) -> Self {
+        Self(store.journal().map_or(0, |journal| journal.awaited_write.load(Ordering::SeqCst)))
+    }
+
+    /// Returns the write to await before acknowledging the commits since this mark that need no sync, or `None` if the
+    /// operating system has them all. Moves the mark to the present.
+    #[inline]
+    pub fn advance(&mut self, store: &Store) -> Option<Synced> {
+        let before = std::mem::replace(self, Self::new(store));
+        let log = &store.journal()?.log;
+        (self.0 > before.0 && self.0 > log.written_until()).then(|| log.synced_before(self.0).only_written())
+    }
+}
 
 impl Journal {
     pub(crate) fn new(log: Log) -> Self {
-        Self { log, awaited: AtomicU64::new(0), deletions: AtomicU64::new(0) }
+        Self {
+            log,
+            awaited: AtomicU64::new(0),
+            awaited_write: AtomicU64::new(0),
+            deletions: AtomicU64::new(0),
+        }
+    }
+
+    /// The wait that must precede the acknowledgement of an entry.
+    pub(crate) fn acknowledgeable(&self, position: Position, durability: Durability) -> Synced {
+        if durability == Durability::Commit { self.log.synced(position) } else { self.log.written(position) }
     }
 
     /// Prepares the log entry for a commit. Returns `None` if it writes no disk-backed table. `copies` yields
@@ -209,11 +243,10 @@ impl PendingEntry<'_> {
             // A checkpoint that starts now waits for the row locks, so it sees the rows as deleted.
             journal.count_deletion();
         }
-        if durability != Durability::Commit {
-            return Ok(None);
-        }
-        journal.awaited.fetch_max(position.next(), Ordering::SeqCst);
-        Ok(Some(position))
+        let awaited =
+            if durability == Durability::Commit { &journal.awaited } else { &journal.awaited_write };
+        awaited.fetch_max(position.next(), Ordering::SeqCst);
+        Ok(Some((position, durability)))
     }
 }
 

@@ -119,7 +119,7 @@ pub use group_snapshot::{GroupSnapshot, SnapshotForm};
 pub use guarded_change::{Fence, GuardedChange};
 pub use index::entry_keys;
 pub use index_id::IndexId;
-pub use journal::purpose_of;
+pub use journal::{WriteMark, purpose_of};
 pub use key_waiters::{Awaited, Demand, KeyWaiter};
 pub use kind::Kind;
 pub use lease::Lease;

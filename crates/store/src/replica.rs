@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use mnemon_disc::Synced;
 use serde::{Deserialize, Serialize};
@@ -25,11 +26,15 @@ use crate::precondition::Precondition;
 use crate::schema_job::SchemaJob;
 use crate::store::Store;
 
+/// How long a synchronous commit waits for a log that is opening a segment or lacks space.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A result that may be available immediately.
 pub enum CommitResult<T> {
     /// The result is available.
     Ready(T),
-    /// The commit was applied, but its result must not be reported until the commit is durable.
+    /// The commit was applied, but its result must not be reported until the commit is as durable as its tables
+    /// require.
     Unsynced(Unsynced<T>),
     /// The result arrives once the other replicas have agreed.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
@@ -54,8 +59,19 @@ impl<T> CommitResult<T> {
         }
     }
 
+    /// Like `ready`, but first writes the commit to the operating system, so that it survives the end of the process.
+    /// Blocks for a sync only while the log opens a new segment.
+    #[inline]
+    pub fn written(self) -> Option<T> {
+        let Self::Unsynced(Unsynced { answer, synced, failed }) = self else { return self.ready() };
+        Some(match synced.only_written().wait(WRITE_TIMEOUT) {
+            Ok(()) => answer,
+            Err(cause) => failed(StoreError::unsynced(&cause)),
+        })
+    }
+
     /// Skips the wait for durability. The caller must ensure that nothing is reported before it is durable
-    /// (see [`Store::unsynced`]).
+    /// (see [`Store::unsynced`] and [`WriteMark`](crate::WriteMark)).
     #[must_use]
     pub fn applied(self) -> Self {
         match self {
@@ -381,14 +397,14 @@ impl Store {
         }
     }
 
-    /// Wraps the result of a logged change so that it waits for the sync.
+    /// Wraps the result of a logged change so that it waits for the log.
     fn result<T: 'static>(
         &self,
         answer: Result<(T, Appended), StoreError>,
     ) -> CommitResult<Result<T, StoreError>> {
         match (answer, self.journal()) {
-            (Ok((answer, Some(position))), Some(journal)) => {
-                let synced = journal.log.synced(position);
+            (Ok((answer, Some((position, durability)))), Some(journal)) => {
+                let synced = journal.acknowledgeable(position, durability);
                 CommitResult::Unsynced(Unsynced { answer: Ok(answer), synced, failed: Err })
             }
             (answer, _) => CommitResult::Ready(answer.map(|(answer, _)| answer)),

@@ -8,6 +8,7 @@ mod maintenance;
 mod statistics;
 mod submission;
 
+pub use durability::WriteMark;
 pub use loading::{TableDamage, TableLoading};
 pub use maintenance::Maintenance;
 

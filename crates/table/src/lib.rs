@@ -49,7 +49,7 @@ pub use backup_handler::{
 };
 pub use batch::epoch_checks;
 pub use cancellation::CancelOnDrop;
-pub use catalog::{Catalog, Maintenance, TableDamage, TableLoading};
+pub use catalog::{Catalog, Maintenance, TableDamage, TableLoading, WriteMark};
 pub use directory::{
     DATABASES, DefaultStorage, Directory, DirectoryWriter, EventualPartition, Groups, PARTITIONS_MAX,
     PartitionLayout, PartitionReplica, Partitioned, SLOTS, check_whole, database_number, partition_number,

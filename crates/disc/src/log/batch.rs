@@ -39,6 +39,8 @@ pub(crate) struct Piece {
     pub(crate) opens: Option<Opening>,
     pub(crate) offset: u64,
     pub(crate) bytes: Vec<u8>,
+    /// The number of leading bytes that callers have written.
+    pub(crate) written: usize,
 }
 
 /// The data that the committer writes in one step.
@@ -56,7 +58,7 @@ impl Batch {
     pub(crate) fn tail(&mut self, offset: u64) -> &mut Vec<u8> {
         if self.pieces.is_empty() {
             let bytes = std::mem::take(&mut self.spare_buffer);
-            self.pieces.push(Piece { opens: None, offset, bytes });
+            self.pieces.push(Piece { opens: None, offset, bytes, written: 0 });
         }
         let last = self.pieces.len() - 1;
         &mut self.pieces[last].bytes
@@ -65,6 +67,11 @@ impl Batch {
     /// Directs subsequent bytes to a new segment.
     pub(crate) fn open(&mut self, opening: Opening) {
         let bytes = if self.pieces.is_empty() { std::mem::take(&mut self.spare_buffer) } else { Vec::new() };
-        self.pieces.push(Piece { opens: Some(opening), offset: segment::HEADER as u64, bytes });
+        self.pieces.push(Piece { opens: Some(opening), offset: segment::HEADER as u64, bytes, written: 0 });
+    }
+
+    /// Makes the committer repeat the writes of callers.
+    pub(crate) fn forget_writes(&mut self) {
+        self.pieces.iter_mut().for_each(|piece| piece.written = 0);
     }
 }

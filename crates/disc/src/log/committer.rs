@@ -63,6 +63,8 @@ struct Plan {
     /// The first sequence number that is not durable once the plan has been executed.
     until: u64,
     sync: bool,
+    /// Whether callers may write later entries during the sync.
+    shares_file: bool,
 }
 
 impl Committer {
@@ -86,7 +88,10 @@ impl Committer {
         match self.execute_plan(&mut plan) {
             Ok(()) => {
                 if was_halted {
-                    self.shared.state.lock().halted = None;
+                    let mut state = self.shared.state.lock();
+                    state.halted = None;
+                    // The failed sync may have discarded them.
+                    state.batch.forget_writes();
                 }
                 self.finish(plan);
                 Ok(true)
@@ -110,6 +115,7 @@ impl Committer {
     fn plan(&mut self) -> Result<Option<Plan>, DiscError> {
         let now_us = self.shared.monotonic_clock.now_us();
         let durable = self.shared.durable.until();
+        let mut tail = self.shared.tail.lock();
         let mut state = self.shared.state.lock();
         if let Some(cause) = &state.failure {
             return Err(DiscError::Poisoned { cause: cause.clone() });
@@ -128,7 +134,10 @@ impl Committer {
                 || self.unsynced.bytes() + state.batch.bytes > SYNC_AT_BYTES
                 || state.closing);
         if sync {
-            state.floor = until;
+            // A frame that may be written during the sync must not claim that the sync has completed.
+            if !tail.is_used {
+                state.floor = until;
+            }
             state.interval_ms = None;
             state.due_us = None;
         }
@@ -138,7 +147,8 @@ impl Committer {
             return Ok(None);
         }
         state.in_flight = batch.bytes;
-        Ok(Some(Plan { batch, written: 0, until, sync }))
+        tail.file = None;
+        Ok(Some(Plan { batch, written: 0, until, sync, shares_file: tail.is_used }))
     }
 
     /// Executes the remaining part of a plan.
@@ -149,7 +159,11 @@ impl Committer {
                 piece.opens = None;
             }
             if let (Some((name, file)), false) = (&self.open, piece.bytes.is_empty()) {
-                file.write_at(piece.offset, &piece.bytes).map_err(DiscError::io("write", name))?;
+                if let rest @ [_, ..] = &piece.bytes[piece.written..] {
+                    let offset = piece.offset + piece.written as u64;
+                    file.write_at(offset, rest).map_err(DiscError::io("write", name))?;
+                    self.shared.counters.count_write();
+                }
                 self.unsynced.note(piece.offset, std::mem::take(&mut piece.bytes));
             }
             plan.written += 1;
@@ -160,17 +174,35 @@ impl Committer {
             self.shared.counters.wrote(plan.batch.entries, plan.batch.bytes);
             self.unsynced.entries += plan.batch.entries;
         }
-        if plan.sync { self.sync_open() } else { Ok(()) }
+        if !plan.sync {
+            return Ok(());
+        }
+        if plan.shares_file {
+            self.return_file(plan.until);
+        }
+        self.sync_open()
+    }
+
+    /// Lets callers write again, now that the entries below `until` are written.
+    fn return_file(&self, until: u64) {
+        self.shared.tail.lock().file = self.open.as_ref().map(|(_, file)| file.clone());
+        self.shared.written.advance(until);
+        // The remaining waiters can now write their own entries.
+        self.shared.written.wake_all();
     }
 
     /// Publishes the result of an executed plan and wakes waiters.
     fn finish(&mut self, plan: Plan) {
         let mut state = self.shared.state.lock();
         state.in_flight = 0;
+        if plan.sync {
+            state.floor = plan.until;
+        }
         if state.batch.spare_buffer.capacity() == 0 {
             state.batch.spare_buffer = std::mem::take(&mut self.unsynced.spare_buffer);
         }
         drop(state);
+        self.return_file(plan.until);
         self.shared.room.notify_all();
         if plan.sync {
             self.shared.durable.advance(plan.until);

@@ -24,8 +24,8 @@ pub struct LogConfig {
     pub max_buffered_bytes: u64,
     /// Maximum size of an entry. Default 1 GiB; at most 4 GiB − 1.
     pub max_entry_bytes: u64,
-    /// Maximum delay, in milliseconds, before an entry with no waiter is written to the operating system. A
-    /// killed process can lose the entries of this period. Default 2.
+    /// Maximum delay, in milliseconds, before an entry with no waiter is written to the operating system.
+    /// Default 2.
     pub write_delay_ms: u64,
     /// Interval between attempts to allocate space when the disk is full, in milliseconds. Default 200.
     pub retry_ms: u64,

@@ -20,7 +20,7 @@ use super::segment::{self, LOG_MARK, SegmentHeader, parse_segment_name, parse_sp
 use super::shared::Shared;
 use super::state::{LogState, Sealed, Streams};
 use super::statistics::Counters;
-use super::synced::Durable;
+use super::synced::Progress;
 use super::workers::Workers;
 use super::{Log, StreamId};
 use crate::disc::{Disc, read_whole};
@@ -196,7 +196,9 @@ fn assemble(
         monotonic_clock,
         crowded: AtomicBool::new(false),
         last_spare: AtomicU64::new(last_spare),
-        durable: Durable::new(state.next),
+        tail: Mutex::default(),
+        written: Progress::new(state.next),
+        durable: Progress::new(state.next),
         state: Mutex::new(state),
         work: Condvar::new(),
         prepare: Condvar::new(),

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use super::config::LogConfig;
 use super::state::{CommitterState, LogState};
 use super::statistics::Counters;
-use super::synced::Durable;
+use super::synced::Progress;
+use super::tail::Tail;
 use super::worker_run::WorkerKind;
 use crate::disc::Disc;
 use crate::identity::NodeId;
@@ -34,7 +35,11 @@ pub(crate) struct Shared {
     pub(crate) crowded: AtomicBool,
     /// The number of the most recently created spare file.
     pub(crate) last_spare: AtomicU64,
-    pub(crate) durable: Durable,
+    pub(crate) tail: Mutex<Tail>,
+    /// The entries that the operating system has received.
+    pub(crate) written: Progress,
+    /// The entries that are synced.
+    pub(crate) durable: Progress,
     pub(crate) counters: Arc<Counters>,
 }
 
@@ -47,6 +52,7 @@ impl Shared {
         let cause = state.failure.get_or_insert(cause).clone();
         let monitors = state.monitors();
         drop(state);
+        self.written.fail(&cause);
         self.durable.fail(&cause);
         self.room.notify_all();
         self.work.notify_all();

@@ -1,4 +1,4 @@
-//! Log statistics: counters that the committer updates and any thread may read.
+//! Log statistics: counters that the writing threads update and any thread may read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,6 +15,8 @@ pub struct LogStatistics {
     pub bytes: u64,
     /// Batches written. Each contains all entries that were pending.
     pub batches: u64,
+    /// Write calls for entries, by the committer and by waiting callers.
+    pub writes: u64,
     /// Syncs that made entries durable.
     pub syncs: u64,
     /// Entries made durable by those syncs. Divide by `syncs` for the mean group commit size.
@@ -37,6 +39,7 @@ impl LogStatistics {
         self.entries += other.entries;
         self.bytes += other.bytes;
         self.batches += other.batches;
+        self.writes += other.writes;
         self.syncs += other.syncs;
         self.synced_entries += other.synced_entries;
         self.largest_group = self.largest_group.max(other.largest_group);
@@ -53,6 +56,7 @@ pub struct Counters {
     entries: AtomicU64,
     bytes: AtomicU64,
     batches: AtomicU64,
+    writes: AtomicU64,
     syncs: AtomicU64,
     synced_entries: AtomicU64,
     largest_group: AtomicU64,
@@ -67,6 +71,10 @@ impl Counters {
         self.batches.fetch_add(1, Ordering::Relaxed);
         self.entries.fetch_add(entries, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_write(&self) {
+        self.writes.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn synced(&self, entries: u64, took_us: u64) {
@@ -97,6 +105,7 @@ impl Counters {
             entries: value(&self.entries),
             bytes: value(&self.bytes),
             batches: value(&self.batches),
+            writes: value(&self.writes),
             syncs: value(&self.syncs),
             synced_entries: value(&self.synced_entries),
             largest_group: value(&self.largest_group),

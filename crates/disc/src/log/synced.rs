@@ -1,10 +1,10 @@
-//! Waiting until an append is durable: as a future, or blocking the thread.
+//! Waiting until an append is durable, or only written to the operating system: as a future, or blocking the thread.
 //!
 //! Works with any executor or with none: a waiter registers a waker, and the committer wakes it after the
 //! sync.
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use super::shared::Shared;
 use crate::error::DiscError;
 
-/// The log's durable position and the tasks waiting for it to advance.
+/// How far the log is written or synced, and the tasks waiting for that position to advance.
 #[derive(Debug)]
-pub(crate) struct Durable {
-    /// The first sequence number that is not durable.
+pub(crate) struct Progress {
+    /// The first sequence number that has not been reached.
     until: AtomicU64,
     waiting: Mutex<Waiting>,
 }
@@ -38,7 +38,7 @@ struct Waiter {
     waker: Waker,
 }
 
-impl Durable {
+impl Progress {
     pub(crate) fn new(until: u64) -> Self {
         Self { until: AtomicU64::new(until), waiting: Mutex::default() }
     }
@@ -47,9 +47,9 @@ impl Durable {
         self.until.load(Ordering::Acquire)
     }
 
-    /// Marks all entries below `until` as durable and wakes their waiters.
+    /// Marks all entries below `until` as reached and wakes their waiters.
     pub(crate) fn advance(&self, until: u64) {
-        self.until.store(until, Ordering::Release);
+        self.until.fetch_max(until, Ordering::Release);
         let ready: Vec<Waiter> =
             self.waiting.lock().list.extract_if(.., |waiter| waiter.sequence < until).collect();
         // Wake outside the lock, because a waker may run its task immediately.
@@ -58,13 +58,14 @@ impl Durable {
         }
     }
 
-    /// Fails all waiters. No more entries will become durable.
+    /// Fails all waiters. The position will not advance any more.
     pub(crate) fn fail(&self, cause: &Arc<str>) {
-        let waiting = {
-            let mut waiting = self.waiting.lock();
-            waiting.failure.get_or_insert_with(|| cause.clone());
-            std::mem::take(&mut waiting.list)
-        };
+        self.waiting.lock().failure.get_or_insert_with(|| cause.clone());
+        self.wake_all();
+    }
+
+    pub(crate) fn wake_all(&self) {
+        let waiting = std::mem::take(&mut self.waiting.lock().list);
         for waiter in waiting {
             waiter.waker.wake();
         }
@@ -108,48 +109,95 @@ impl Durable {
     }
 }
 
-/// A future that completes when an entry is durable. The sync is requested on the first poll, so entries
-/// appended before then share it. Dropping the future does not affect the entry.
+/// The failure that an entry must survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Survives {
+    /// The entry is written to the operating system.
+    ProcessExit,
+    /// The entry is synced.
+    PowerLoss,
+}
+
+/// A future that completes when an entry is synced or, if it comes from [`Log::written`](super::Log::written), when it
+/// is written to the operating system. The first poll starts that work, so entries appended before then share it.
+/// Dropping the future does not affect the entry.
 #[derive(Debug)]
 #[must_use = "this does nothing unless it is polled or waited for"]
 pub struct Synced {
     shared: Arc<Shared>,
     sequence: u64,
+    survives: Survives,
     ticket: Option<u64>,
-    asked: bool,
+    was_polled: bool,
 }
 
 impl Synced {
-    pub(crate) fn new(shared: Arc<Shared>, sequence: u64) -> Self {
-        Self { shared, sequence, ticket: None, asked: false }
+    pub(crate) fn new(shared: Arc<Shared>, sequence: u64, survives: Survives) -> Self {
+        Self { shared, sequence, survives, ticket: None, was_polled: false }
     }
 
-    /// Asks the committer to sync now. Only the first call has an effect.
-    fn ask(&mut self) {
-        if !std::mem::replace(&mut self.asked, true) && !self.is_durable() {
-            self.shared.request_sync(self.sequence);
+    /// Waits only until the same entry is written to the operating system.
+    pub fn only_written(mut self) -> Self {
+        self.withdraw();
+        self.survives = Survives::ProcessExit;
+        self
+    }
+
+    fn progress(&self) -> &Progress {
+        match self.survives {
+            Survives::ProcessExit => &self.shared.written,
+            Survives::PowerLoss => &self.shared.durable,
         }
     }
 
-    /// Whether the entry is durable. Costs one atomic load.
+    /// Whether the future would complete successfully. Costs one atomic load.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        self.sequence < self.shared.durable.until()
+        self.sequence < self.progress().until()
     }
 
-    /// Blocks the thread until the append is durable.
+    /// Writes the entry, or asks the committer to sync it. Registers the waker unless the outcome is known.
+    fn advance(&mut self, waker: &Waker) -> Poll<Result<(), DiscError>> {
+        let is_first = !std::mem::replace(&mut self.was_polled, true);
+        let (shared, sequence) = (&*self.shared, self.sequence);
+        if self.survives == Survives::PowerLoss {
+            if is_first && !self.is_durable() {
+                shared.request_sync(sequence);
+            }
+            return shared.durable.poll(sequence, &mut self.ticket, waker);
+        }
+        // The waker is registered under this lock, so the committer cannot return the file unnoticed.
+        let mut tail = (!self.is_durable()).then(|| shared.tail.lock());
+        if let Some(tail) = tail.as_mut().filter(|_| !self.is_durable()) {
+            tail.write(shared);
+        }
+        shared.written.poll(sequence, &mut self.ticket, waker)
+    }
+
+    fn withdraw(&mut self) {
+        if let Some(ticket) = self.ticket.take()
+            && !self.is_durable()
+        {
+            self.progress().withdraw(ticket);
+        }
+    }
+
+    /// Blocks the thread until the future completes.
     ///
     /// # Errors
     /// `OutcomeUnknown` when the log has failed, `Timeout`.
     pub fn wait(mut self, timeout: Duration) -> Result<(), DiscError> {
+        // A write usually completes on this thread.
+        if let Poll::Ready(outcome) = self.advance(Waker::noop()) {
+            return outcome;
+        }
         let (wake, woken) = channel();
         let waker = Waker::from(Arc::new(Wakeup(wake)));
         let monotonic_clock = &self.shared.monotonic_clock;
         let deadline_us =
             monotonic_clock.now_us().saturating_add(u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX));
-        self.ask();
         loop {
-            if let Poll::Ready(outcome) = self.shared.durable.poll(self.sequence, &mut self.ticket, &waker) {
+            if let Poll::Ready(outcome) = self.advance(&waker) {
                 return outcome;
             }
             let left_us = deadline_us.saturating_sub(self.shared.monotonic_clock.now_us());
@@ -167,19 +215,18 @@ impl Future for Synced {
     type Output = Result<(), DiscError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = &mut *self;
-        this.ask();
-        this.shared.durable.poll(this.sequence, &mut this.ticket, context.waker())
+        if self.survives == Survives::ProcessExit && !self.was_polled && !self.is_durable() {
+            // Let the other ready tasks append first, so that one write serves this round of the event loop.
+            self.was_polled = true;
+            std::task::ready!(pin!(tokio::task::yield_now()).poll(context));
+        }
+        self.advance(context.waker())
     }
 }
 
 impl Drop for Synced {
     fn drop(&mut self) {
-        if let Some(ticket) = self.ticket
-            && self.sequence >= self.shared.durable.until()
-        {
-            self.shared.durable.withdraw(ticket);
-        }
+        self.withdraw();
     }
 }
 

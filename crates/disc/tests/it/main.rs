@@ -15,3 +15,4 @@ mod purging;
 mod rows;
 mod script;
 mod threads;
+mod writing;

@@ -20,6 +20,7 @@ use crate::skipping::Skipping;
 /// Single-key operations are as atomic as their async variants. Multi-record reads see each record as it is
 /// when they reach it, so a concurrent commit may be partly visible. If a write would need agreement between
 /// replicas, it fails with [`Error::Unsupported`] and has no effect. This never happens for local tables.
+/// A write to a disk table returns once the operating system has it, and is synced afterwards.
 impl<T: Serialize + DeserializeOwned> Table<T> {
     fn dirty_search(&self, mut search: Search<'_>) -> Result<Vec<T>, Error> {
         let (mut skipping, wanted) = (Skipping::new(self), search.limit());

@@ -2,7 +2,8 @@
 //!
 //! Commands run immediately, even on tables whose commits are synced before they are acknowledged. Only the
 //! replies wait, and a whole batch waits for one sync. Pipelined commands therefore share syncs with each
-//! other and with other clients (group commit).
+//! other and with other clients (group commit). Commits that need no sync are written to the operating system
+//! before their replies, with one call for all clients that were ready in this round of the event loop.
 
 use std::io;
 use std::time::Duration;
@@ -13,20 +14,23 @@ use tokio::time::Instant;
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits until everything the session has accessed since the last call is durable. If the disk fails, the
-    /// replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
+    /// Waits until everything the session has accessed since the last call is as durable as its tables require. If the
+    /// disk fails, the replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
     /// if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
-        if !self.session.take_touched() {
-            return Ok(true);
+        let mut waited = match self.write_mark.advance(&self.host.catalog) {
+            Some(written) => written.await,
+            None => Ok(()),
+        };
+        if self.session.take_touched() {
+            let mut took = Duration::ZERO;
+            if let Some(synced) = self.host.catalog.unsynced() {
+                let (_suspension, began) = (self.stats().coalescing.suspension(), Instant::now());
+                waited = waited.and(self.stats().syncing.wait(synced).await);
+                took = began.elapsed();
+            }
+            self.timer.end_unsynced(took, &self.session, self.place.stats(), &self.bounds);
         }
-        let (mut waited, mut took) = (Ok(()), Duration::ZERO);
-        if let Some(synced) = self.host.catalog.unsynced() {
-            let (_suspension, began) = (self.stats().coalescing.suspension(), Instant::now());
-            waited = self.stats().syncing.wait(synced).await;
-            took = began.elapsed();
-        }
-        self.timer.end_unsynced(took, &self.session, self.place.stats(), &self.bounds);
         let Err(cause) = waited else { return Ok(true) };
         tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
             were synced; closing its connection");

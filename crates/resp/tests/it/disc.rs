@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mnemon_disc::log::{Opened, Workers};
 use mnemon_disc::testing::FaultyDisc;
 use mnemon_disc::time::SystemMonotonicClock;
-use mnemon_disc::{DataDirectory, LogConfig};
+use mnemon_disc::{DataDirectory, Log, LogConfig};
 use mnemon_store::clock::Clock;
 use mnemon_store::{Durability, Loading, StoreConfig, StoreError};
 use mnemon_table::{Catalog, TableError};
@@ -26,6 +26,15 @@ impl From<TableError> for Failure {
 
 /// Recovers the catalog from the disk, without loading its rows.
 pub(crate) fn recover(disc: &FaultyDisc, clock: Box<dyn Clock>) -> (Arc<Catalog>, Loading, Workers) {
+    let (catalog, loading, workers, _) = recover_with_log(disc, clock);
+    (catalog, loading, workers)
+}
+
+/// Like `recover`, and also returns the log.
+pub(crate) fn recover_with_log(
+    disc: &FaultyDisc,
+    clock: Box<dyn Clock>,
+) -> (Arc<Catalog>, Loading, Workers, Log) {
     let directory = DataDirectory::on(Arc::new(disc.clone()), || [7; 16]).unwrap();
     let mut begun: Option<(Opened, Loading)> = None;
     let catalog = Catalog::recovered(StoreConfig::new(clock), Some(Durability::None), |store| {
@@ -37,7 +46,7 @@ pub(crate) fn recover(disc: &FaultyDisc, clock: Box<dyn Clock>) -> (Arc<Catalog>
     });
     let (catalog, (opened, loading)) = (Arc::new(catalog.unwrap()), begun.unwrap());
     let (log, workers, _) = opened.start().unwrap();
-    catalog.local_store().set_log(log);
+    catalog.local_store().set_log(log.clone());
     catalog.make_databases().unwrap();
-    (catalog, loading, workers)
+    (catalog, loading, workers, log)
 }

@@ -13,6 +13,7 @@ mod stream;
 mod stream_readers;
 mod subscriber_counts;
 mod tracking;
+mod unsynced;
 mod waiting;
 
 #[test]

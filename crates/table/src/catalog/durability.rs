@@ -23,6 +23,25 @@ async fn poll_while(is_so: impl Fn() -> bool) {
     }
 }
 
+/// A [`mnemon_store::WriteMark`] for a catalog's local tables.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteMark(mnemon_store::WriteMark);
+
+impl WriteMark {
+    /// Marks the present.
+    #[must_use]
+    #[inline]
+    pub fn new(catalog: &Catalog) -> Self {
+        Self(mnemon_store::WriteMark::new(catalog.store()))
+    }
+
+    /// See [`mnemon_store::WriteMark::advance`].
+    #[inline]
+    pub fn advance(&mut self, catalog: &Catalog) -> Option<Synced> {
+        self.0.advance(catalog.store())
+    }
+}
+
 impl Catalog {
     /// Returns a future that waits until the log has space for a commit of `bytes` bytes, or `None` if there
     /// is enough space now. A caller that commits without awaiting the future blocks its thread instead.

@@ -35,7 +35,8 @@ impl LocalTable {
         self.submit_at(self.store().now_ms(), op)
     }
 
-    /// Like `submit`, but synchronous. It never queues behind transactions.
+    /// Like `submit`, but synchronous. It never queues behind transactions, and waits only until the operating system
+    /// has the commit.
     ///
     /// # Errors
     /// Same as `submit`; `Unsupported`, without submitting, if the write needs agreement between replicas.
@@ -48,7 +49,7 @@ impl LocalTable {
         self.local_without_quorum()?;
         let given = Precondition::of_epoch(schema_epoch);
         let result = self.submit_with_precondition(given, self.store().time_for(self.copy(), op), op);
-        result.ready().expect("`answers_at_once` guarantees a ready result")
+        result.written().expect("`answers_at_once` guarantees a ready result")
     }
 
     /// Like `submit`, but the caller supplies a recent reading of the table's time in `time_ms`. For
