@@ -132,8 +132,8 @@ pub(crate) struct Settings {
     pub(crate) default_storage: Option<Storage>,
 
     /// When writes to db0…db15 and to tables created without STORAGE are synced to disk: commit (before the
-    /// reply), interval:MILLISECONDS or none.
-    #[arg(long, env = "MNEMON_DEFAULT_DURABILITY", value_name = "WHEN", default_value = "interval:1000", value_parser = durability)]
+    /// reply), interval:MILLISECONDS or none. Existing tables and databases keep their durability.
+    #[arg(long, env = "MNEMON_DEFAULT_DURABILITY", value_name = "WHEN", default_value = "commit", value_parser = durability)]
     pub(crate) default_durability: Durability,
 
     /// Log size that triggers a checkpoint, which rewrites changed tables and frees the older log; units are

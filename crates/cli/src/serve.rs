@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mnemon_node::{LogBuffer, Node, NodeBuilder, Storage};
+use mnemon_node::{Durability, LogBuffer, Node, NodeBuilder, Storage};
+use mnemon_table::Table;
+use mnemon_table::schema::{Placement, durability_text};
 
 use crate::arguments::{self, Buckets, ListenAddress, Parsed, Settings};
 use crate::error::CliError;
@@ -57,6 +59,8 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
             erlang: settings.erlang.name().zip(node.erlang_addr()),
             protected: settings.clients.has_password(),
             data: settings.directory(),
+            durability: settings.default_durability,
+            database_durability: local_durability(node.catalog().database(0)),
             loading: node.catalog().loading().len(),
             awaits_cluster: node.catalog().directory().awaits_groups(),
         };
@@ -199,10 +203,39 @@ struct Listeners {
     protected: bool,
     /// The data directory.
     data: Option<PathBuf>,
+    /// The durability of new tables.
+    durability: Durability,
+    /// The durability of `db0`, if it is a local table on disk.
+    database_durability: Option<Durability>,
     /// The number of tables that are still loading.
     loading: usize,
     /// Whether the node is still waiting for replicated tables.
     awaits_cluster: bool,
+}
+
+fn local_durability(table: &Table) -> Option<Durability> {
+    let schema = table.schema();
+    (schema.storage().is_on_disc() && *schema.placement() == Placement::Local).then(|| schema.durability())
+}
+
+/// The lines of the banner that state the durability.
+fn describe_durability(default: Durability, database: Option<Durability>) -> String {
+    let name = durability_text(default);
+    let meaning = match default {
+        Durability::Commit => "each write is synced before its reply".to_owned(),
+        Durability::Interval(ms) => format!("a machine crash can lose the last {ms} ms of writes"),
+        Durability::None => "a machine crash can lose all writes since the last sync".to_owned(),
+    };
+    let existing = database.filter(|database| *database != default).map_or_else(String::new, |database| {
+        let own = durability_text(database);
+        format!(
+            "           db0 keeps its durability {own}; to change it: T.STORAGE db0 disc DURABILITY {name}\n"
+        )
+    });
+    format!(
+        "  sync     durability {name}: {meaning}\n{existing}\
+         \x20          Redis's everysec corresponds to --default-durability interval:1000\n"
+    )
 }
 
 fn banner(name: &str, listeners: &Listeners) -> String {
@@ -255,6 +288,9 @@ fn banner(name: &str, listeners: &Listeners) -> String {
          {http}{line}{cluster}{erlang}\
          \x20 data     {data}\n"
     );
+    if listeners.data.is_some() {
+        text.push_str(&describe_durability(listeners.durability, listeners.database_durability));
+    }
     if !listeners.protected && !address.ip().to_canonical().is_loopback() {
         text.push_str(
             "  warning  no password: anyone who reaches this address can read and change everything\n",
@@ -296,6 +332,8 @@ mod tests {
                     erlang: None,
                     protected: false,
                     data: None,
+                    durability: Durability::Commit,
+                    database_durability: None,
                     loading: 0,
                     awaits_cluster: false,
                 },
@@ -330,6 +368,8 @@ mod tests {
                 erlang: Some(("shop1@db".to_owned(), ([127, 0, 0, 1], 7104).into())),
                 protected: true,
                 data: Some("/d".into()),
+                durability: Durability::Commit,
+                database_durability: None,
                 loading: 2,
                 awaits_cluster: false,
             },

@@ -222,7 +222,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Deletes the cluster's record of the loss that a `data_lost` alarm has as its subject. Returns whether it had one.
+    /// Deletes the record of the loss that a `data_lost` alarm has as its subject. Returns whether it had one.
     fn acknowledge_loss(&self, _subject: String) -> ClusterFuture<bool> {
         Box::pin(std::future::ready(Ok(false)))
     }

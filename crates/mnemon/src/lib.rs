@@ -84,8 +84,8 @@
 //! # Guarantees
 //!
 //! Every operation and every transaction is atomic, and transactions are strictly serializable. Without a data
-//! directory, all data is lost when the process exits. With one, a machine crash may lose the last second of writes,
-//! unless the table has [`Durability::Commit`]. See `docs/reference/guarantees.md` for the full guarantees.
+//! directory, all data is lost when the process exits. With one, a write is synced before it returns,
+//! unless you choose another [`Durability`]. See `docs/reference/guarantees.md` for the full guarantees.
 //!
 //! Unless its [`Error`] variant states otherwise, a failed operation had no effect. [`Error::is_retryable`] and
 //! [`Error::is_outcome_unknown`] show whether to repeat it.

@@ -59,7 +59,7 @@ impl Default for NodeBuilder {
             data: None,
             group_access: false,
             default_storage: Storage::Disc,
-            default_durability: Durability::Interval(1_000),
+            default_durability: Durability::Commit,
             load_in_background: false,
             checkpoint_bytes: 64 << 20,
             disc_cache_bytes: 64 << 20,
@@ -96,8 +96,8 @@ impl NodeBuilder {
         self
     }
 
-    /// When commits to tables with the default storage are synced. Default: within a second, like Redis's
-    /// `everysec`.
+    /// When commits to tables with the default storage are synced. Default: before they are acknowledged.
+    /// `Interval(1_000)` matches Redis's `everysec`. Existing tables and databases keep their durability.
     #[must_use]
     pub fn default_durability(mut self, durability: Durability) -> Self {
         self.default_durability = durability;

@@ -1,5 +1,6 @@
 //! The node's data directory: recovery at startup, checkpoints, and clean shutdown.
 
+mod crashes;
 mod rows;
 mod statistics;
 
@@ -22,6 +23,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::error::NodeError;
 use crate::loading::LoadHandle;
+use crashes::Crashes;
 use rows::RowsWork;
 use statistics::History;
 
@@ -75,6 +77,7 @@ pub(crate) struct Disc {
     replayed: u64,
     monotonic_clock: SystemMonotonicClock,
     history: Mutex<History>,
+    pub(crate) crashes: Crashes,
 }
 
 /// A table or store error during recovery.
@@ -141,6 +144,7 @@ impl Disc {
             wait_for_segments(&log);
         }
         catalog.make_databases().map_err(|cause| Failure::from(cause).0)?;
+        let crashes = Crashes::begin_run(path, directory.disc().clone(), &catalog);
         directory.keep_reserve(RESERVE_BYTES);
         let rows = RowsWork::of(&catalog);
         let (directory, workers) = (Mutex::new(directory), Mutex::new(Some(workers)));
@@ -159,6 +163,7 @@ impl Disc {
             replayed: found.entries,
             monotonic_clock: SystemMonotonicClock::new(),
             history: Mutex::default(),
+            crashes,
         })
     }
 
@@ -330,8 +335,9 @@ impl Disc {
         let Some(workers) = lock_blocking(&self.workers).take() else { return };
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().stop_flushes_and_compactions();
-        if let Err(cause) = workers.close() {
-            tracing::error!(%cause, "the write-ahead log was not closed cleanly");
+        match workers.close() {
+            Ok(()) => self.crashes.end_run(),
+            Err(cause) => tracing::error!(%cause, "the write-ahead log was not closed cleanly"),
         }
     }
 }

@@ -288,6 +288,7 @@ impl MonitoredNode for NodeMonitor {
         self.cluster
             .iter()
             .flat_map(ClusterStatus::alarms)
+            .chain(self.disc.as_ref().and_then(|disc| disc.crashes.alarm()))
             .chain(application::alarms(&self.system, &self.catalog))
             .collect()
     }
@@ -311,8 +312,15 @@ impl MonitoredNode for NodeMonitor {
     }
 
     fn acknowledge_loss(&self, subject: String) -> ClusterFuture<bool> {
-        let Some(cluster) = self.cluster.clone() else { return Box::pin(std::future::ready(Ok(false))) };
-        Box::pin(async move { cluster.acknowledge_loss(&subject).await })
+        let (cluster, disc, local) = (self.cluster.clone(), self.disc.clone(), subject.clone());
+        Box::pin(async move {
+            let acknowledge = move || disc.is_some_and(|disc| disc.crashes.acknowledge(&local));
+            let was_local = mnemon_platform::spawn_blocking(acknowledge).await.unwrap_or(false);
+            match cluster {
+                Some(cluster) if !was_local => cluster.acknowledge_loss(&subject).await,
+                _ => Ok(was_local),
+            }
+        })
     }
 
     fn start_leave(&self, request: Leave) -> ClusterFuture<u64> {

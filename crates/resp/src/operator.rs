@@ -70,7 +70,9 @@ impl Host {
         }
         let mut mark = WriteMark::new(&self.catalog);
         let answer = session.answer(args).await;
-        let unsynced = session.take_touched().then(|| self.catalog.unsynced()).flatten();
+        // A large write runs in another session.
+        let is_write = find(args.name()).is_some_and(|command| command.has(flag::WRITE));
+        let unsynced = (is_write || session.take_touched()).then(|| self.catalog.unsynced()).flatten();
         for durable in [mark.advance(&self.catalog), unsynced].into_iter().flatten() {
             if let Err(cause) = durable.await {
                 return Reply::error(format!(

@@ -224,7 +224,7 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
 fn refused_clients_a_long_log_and_rows_above_max_memory_are_alarms() {
     let data = place("alarms-overload");
     let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=16:off"];
-    let node = Running::start(binary_on(&data).args(flags));
+    let node = Running::start(binary_on(&data).args(flags).args(["--default-durability", "interval:1000"]));
     let is_raised =
         |name: &str| request(&node, "GET /api/v1/alarms", &[], "").contains(&format!("\"{name}\""));
     assert!(!is_raised("overload") && !is_raised("log_long"));

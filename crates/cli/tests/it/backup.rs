@@ -31,7 +31,8 @@ pub(crate) fn refused(node: &Running, words: &[&str], because: &str) {
 }
 
 pub(crate) fn start(data: &std::path::Path) -> Running {
-    let node = Running::start(binary_on(data).args(["--http", "127.0.0.1:0", "--name", "shop1"]));
+    let flags = ["--http", "127.0.0.1:0", "--name", "shop1", "--default-durability", "interval:1000"];
+    let node = Running::start(binary_on(data).args(flags));
     node.connect().ask("T.WAIT 30000 db0", "+OK\r\n");
     node
 }

@@ -154,6 +154,19 @@ fn a_table_without_a_storage_option_uses_the_node_default() {
 }
 
 #[test]
+fn the_banner_states_the_durability_and_a_database_that_differs() {
+    let data = place("banner-durability");
+    let node = Running::start(&mut binary_on(&data));
+    for part in ["durability commit: each write is synced", "everysec", "--default-durability interval:1000"]
+    {
+        assert!(node.banner().contains(part) && !node.banner().contains("db0"), "{}", node.banner());
+    }
+    stop(node);
+    let node = Running::start(binary_on(&data).args(["--default-durability", "interval:1000"]));
+    assert!(node.banner().contains("db0 keeps its durability commit"), "{}", node.banner());
+}
+
+#[test]
 fn databases_may_stay_in_ram_beside_tables_on_disc() {
     let data = place("ram-databases");
     let start = || Running::start(binary_on(&data).args(["--default-storage", "ram"]));

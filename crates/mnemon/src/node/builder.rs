@@ -35,12 +35,12 @@ impl NodeBuilder {
     ///
     /// # let directory = std::env::temp_dir().join(format!("mnemon-data-doc-{}", std::process::id()));
     /// let node = Node::builder().data(&directory).start().await?;
-    /// // A machine crash may lose the last second of writes.
+    /// // Each write is synced before it returns.
     /// let stock = node.create_table::<(String, u64)>("stock").await?;
     /// stock.write(&("nuts".into(), 40)).await?;
-    /// // With `Commit`, no acknowledged write is lost.
-    /// let orders = node.create_table::<(u64, String)>("orders").disc(Durability::Commit).await?;
-    /// orders.write(&(1, "nuts".into())).await?;
+    /// // This is faster, but a machine crash may lose the last second of writes.
+    /// let views = node.create_table::<(u64, String)>("views").disc(Durability::Interval(1_000)).await?;
+    /// views.write(&(1, "nuts".into())).await?;
     /// node.shutdown().await;
     ///
     /// let node = Node::builder().data(&directory).start().await?;
@@ -64,7 +64,8 @@ impl NodeBuilder {
         Self(self.0.default_storage(storage))
     }
 
-    /// When commits are synced for tables that use the default storage. Default: within a second.
+    /// When commits are synced for tables that use the default storage. Default: [`Durability::Commit`].
+    /// Existing tables and databases keep their durability.
     pub fn default_durability(self, durability: Durability) -> Self {
         Self(self.0.default_durability(durability))
     }

@@ -139,11 +139,11 @@ async fn a_loading_table_is_waited_for_and_answers_nothing_before() {
 async fn a_new_table_is_stored_in_the_data_directory_by_default() {
     let data = directory("default-storage");
     let kept = |table: &Table<(u32, u32)>| (table.schema().storage(), table.schema().durability());
-    let within_a_second = (Storage::Disc, Durability::Interval(1_000));
+    let synced = (Storage::Disc, Durability::Commit);
     let node = Node::builder().data(&data).start().await.unwrap();
     let plain = node.create_table::<(u32, u32)>("plain").await.unwrap();
     let cache = node.create_table::<(u32, u32)>("cache").ram().await.unwrap();
-    assert_eq!(kept(&plain), within_a_second);
+    assert_eq!(kept(&plain), synced);
     assert_eq!(kept(&cache).0, Storage::Ram);
     plain.write(&(1, 2)).await.unwrap();
     cache.write(&(1, 2)).await.unwrap();
@@ -151,7 +151,7 @@ async fn a_new_table_is_stored_in_the_data_directory_by_default() {
 
     let node = Node::builder().data(&data).default_storage(Storage::Ram).start().await.unwrap();
     let (plain, cache) = (node.table("plain").unwrap(), node.table::<(u32, u32)>("cache").unwrap());
-    assert_eq!((plain.read(&1).await.unwrap(), kept(&plain)), (Some((1, 2)), within_a_second));
+    assert_eq!((plain.read(&1).await.unwrap(), kept(&plain)), (Some((1, 2)), synced));
     assert_eq!(cache.read(&1).await.unwrap(), None);
     assert_eq!(kept(&node.create_table("late").await.unwrap()).0, Storage::Ram);
     node.shutdown().await;

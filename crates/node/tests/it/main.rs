@@ -4,6 +4,7 @@
 
 mod backups;
 mod clock;
+mod crashes;
 mod damage;
 mod disc_only;
 mod disc_only_backups;

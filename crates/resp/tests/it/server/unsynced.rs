@@ -98,12 +98,12 @@ async fn a_dirty_write_and_an_operators_command_survive_the_process() {
     let node = Node::start().await;
     assert_eq!(node.operate("T.CREATE synced DURABILITY commit").await, Reply::OK);
     node.stop_committer();
+    assert_eq!(node.operate("SET k v").await, Reply::OK);
+    assert_eq!(node.size_after(Fate::Kept, "db0"), 1);
     for name in ["t", "synced"] {
         node.catalog.get(name).unwrap().local().unwrap().dirty_write(record(1).as_ref()).unwrap();
         assert_eq!(node.size_after(Fate::Kept, name), 1);
     }
-    assert_eq!(node.operate("SET k v").await, Reply::OK);
-    assert_eq!(node.size_after(Fate::Kept, "db0"), 1);
 }
 
 #[tokio::test]

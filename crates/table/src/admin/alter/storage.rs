@@ -51,9 +51,9 @@ impl Admin {
     /// For a replicated table or database, this is a [`change_layout`](Self::change_layout).
     ///
     /// # Errors
-    /// `Unsupported` without a data directory and for a local database; `BadSchema` if the new storage does not
-    /// support the table's size limits; `NoTable`, `Protected`, `Loading`, `DiscFull`, `Store`, `Cancelled`:
-    /// nothing was changed.
+    /// `Unsupported` without a data directory and for the storage of a local database; `BadSchema` if the new
+    /// storage does not support the table's size limits; `NoTable`, `Protected`, `Loading`, `DiscFull`, `Store`,
+    /// `Cancelled`: nothing was changed.
     pub fn change_table_storage<'f>(
         &'f self,
         name: &'f str,
@@ -67,7 +67,13 @@ impl Admin {
                     .change_layout(name, LayoutChange { storage: Some(storage), ..LayoutChange::default() })
                     .await;
             }
-            let table = self.directory().user_table(name)?;
+            // Only the durability of a local database can change.
+            let keeps_storage =
+                |table: &Arc<Table>| table.is_database() && table.schema().storage() == storage;
+            let table = match self.directory().replica(name).ok().filter(keeps_storage) {
+                Some(database) => database,
+                None => self.directory().user_table(name)?,
+            };
             let admin = self.shared();
             let changed = tokio::spawn(async move {
                 let what = match storage {
