@@ -412,6 +412,7 @@ fn any_node_moves_copies_and_drains_nodes_and_the_audit_has_the_results() {
         assert!(answer["ended"].is_boolean() || answer["error"] == result, "{what}: {answer}");
         wait_until(|| is_audited(node, what, result));
     }
+    ask::<()>(&mut cluster.client(0), &["T.COPY", "DROP", "far", "n1"]).unwrap();
     api(node, "POST", "nodes/n1/remove", "{}");
     let last = cluster.node(2);
     wait_until(|| list(last, "nodes", "nodes").len() == 1);

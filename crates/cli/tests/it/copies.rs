@@ -202,6 +202,9 @@ fn a_node_that_leaves_gives_its_tables_to_others_first() {
     let refused = String::from_utf8_lossy(&leave().stderr).into_owned();
     assert!(refused.contains("LASTCOPY") && refused.contains("notes"), "{refused}");
     ask::<()>(&mut third, &["T.COPY", "ADD", "notes", "n1"]).unwrap();
+    let refused = String::from_utf8_lossy(&leave().stderr).into_owned();
+    assert!(refused.contains("NAMEDCOPY") && refused.contains("notes"), "{refused}");
+    ask::<()>(&mut third, &["T.PLACE", "notes", "COPIES", "n1,n2"]).unwrap();
     assert!(leave().status.success());
     for node in [0, 1] {
         for table in ["carts", "notes"] {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_links::NodeId;
-use mnemon_replica::{Member, RaftReplica, Status};
+use mnemon_replica::{Member, Placed, RaftReplica, Status};
 use mnemon_store::{SchemaJob, StoreError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -120,7 +120,7 @@ impl ClusterStatus {
     pub(super) fn check_may_leave(&self, main: &RaftReplica) -> Result<(), Failure> {
         check_not_last(&main.status().borrow(), main.membership().member)?;
         check_quorum_without(main, &self.peers.absent().into_keys().collect())?;
-        self.check_no_last_copy(main)
+        self.check_no_named_copy(main)
     }
 
     /// Runs one round of a leave that lapses unless the caller repeats it. `leave_job.rs` needs no caller.
@@ -170,6 +170,8 @@ impl ClusterStatus {
         let _removal = self.controller.leavers.own_removal.subscribe();
         progress.enter("moving replicas", 0);
         self.move_replicas_away(&member).await?;
+        // A table may have been placed here in the meantime.
+        self.check_no_named_copy(&member)?;
         progress.enter("handing over", 0);
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.controller.eventual.get().ok_or_else(joining)?;
@@ -226,22 +228,29 @@ impl ClusterStatus {
         voters.map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect()
     }
 
-    /// Refuses to leave if a table was placed by name, and this node has its only voter.
-    fn check_no_last_copy(&self, main: &RaftReplica) -> Result<(), Failure> {
-        let own = self.peers.own().0;
-        let placed = main.groups().borrow().clone();
-        let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.relies_on(own));
-        let last = alone.flat_map(|(group, _)| self.catalog.directory().tables_of_group(*group));
-        let last: Vec<String> = last.filter(|table| !self.catalog.directory().is_partition(table)).collect();
-        if !last.is_empty() {
-            let last = last.join(", ");
-            let message = format!(
-                "cannot leave the cluster, because only this node has {last}, or has it on disk; first copy each \
-                 table to another node with T.COPY ADD or T.PLACE (in Rust, `Node::place_table`)"
-            );
-            return Err(refused("LASTCOPY", message));
-        }
-        Ok(())
+    /// Refuses to leave if a table is placed on this node by name, because only the user can choose a replacement.
+    fn check_no_named_copy(&self, main: &RaftReplica) -> Result<(), Failure> {
+        let (own, directory) = (self.peers.own().0, self.catalog.directory());
+        let mut named = main.groups().borrow().clone();
+        named.retain(|_, of| of.copies.is_none() && (of.nodes.contains(&own) || of.withdrawn.contains(&own)));
+        let tables_of = |selects: &dyn Fn(&Placed) -> bool| {
+            let groups = named.iter().filter(|(_, placed)| selects(placed));
+            let tables = groups.flat_map(|(group, _)| directory.tables_of_group(*group));
+            Vec::from_iter(tables.filter(|table| !directory.is_partition(table))).join(", ")
+        };
+        let (last, all) = (tables_of(&|placed| placed.relies_on(own)), tables_of(&|_| true));
+        let (code, cause) = match (last.is_empty(), all.is_empty()) {
+            (false, _) => ("LASTCOPY", format!("only this node has {last}, or has it on disk")),
+            (_, false) => {
+                ("NAMEDCOPY", format!("the placement of {all} names this node, and would lose a copy"))
+            }
+            _ => return Ok(()),
+        };
+        let message = format!(
+            "cannot leave the cluster, because {cause}; first place each table on other nodes with T.PLACE or T.COPY \
+             (in Rust, `Node::place_table`)"
+        );
+        Err(refused(code, message))
     }
 
     /// Moves this node's replicas to the remaining nodes. Also waits for tables that are still being filled. In

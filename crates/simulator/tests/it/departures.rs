@@ -8,7 +8,7 @@ use crate::runner;
 
 const LEAVE_AT_MS: u64 = 200;
 
-/// Changes a table that is placed on `holders`, in a cluster whose third node leaves.
+/// Changes a table that is placed on `holders`, in a cluster whose third node asks to leave.
 fn run(holders: &[usize], at_ms: u64, change: TableOperation) -> Report {
     let copies = Copies::Named(holders.to_vec());
     let placement = Placement { copies, storage: Storage::Disc, partitions: None, is_eventual: false };
@@ -29,13 +29,14 @@ fn run(holders: &[usize], at_ms: u64, change: TableOperation) -> Report {
     (scenario.settings.initial_rows, scenario.settings.row_bytes) = (10, 10);
     let report = runner().run(&scenario);
     assert!(report.violation.is_none(), "{:?}", report.violation);
-    assert_eq!(report.successes["leave"], (1, 1));
     report
 }
 
 #[test]
-fn the_storage_of_a_table_changes_after_one_of_its_named_nodes_has_left() {
-    let report = run(&[0, 1, 2], 3_000, TableOperation::ChangeStorage(Storage::Ram));
+fn a_node_does_not_leave_while_a_table_is_placed_on_it_by_name() {
+    let report = run(&[1, 2], 3_000, TableOperation::ChangeStorage(Storage::Ram));
+    assert_eq!(report.successes["leave"], (0, 1));
+    assert!(report.timeline.iter().any(|line| line.contains("NAMEDCOPY")));
     assert_eq!(report.successes["storage"], (1, 1), "{}", report.timeline.join("\n"));
 }
 
@@ -43,6 +44,7 @@ fn the_storage_of_a_table_changes_after_one_of_its_named_nodes_has_left() {
 fn a_job_plans_again_if_a_node_of_its_new_partitions_leaves() {
     let report = run(&[0, 1], LEAVE_AT_MS, TableOperation::Partition { partitions: 40, copies: 2 });
     let timeline = report.timeline.join("\n");
+    assert_eq!(report.successes["leave"], (1, 1));
     assert!(timeline.contains("table change failed"), "the leave has missed the first attempt:\n{timeline}");
     assert_eq!(report.successes["partition"], (1, 1), "{timeline}");
 }

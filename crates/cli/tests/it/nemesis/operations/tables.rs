@@ -1,7 +1,7 @@
 //! Operations that move or rewrite a table, but preserve its rows.
 //!
 //! Whichever of them take effect, each table keeps at least two replicas on disk, or three in RAM. Replicas are
-//! placed by name only on the permanent nodes, because they are not replaced when their node leaves.
+//! placed by name only on the permanent nodes, because their node could not leave.
 
 use mnemon_http::api::ClusterTable;
 
