@@ -107,12 +107,15 @@ impl ClusterTables {
         self.replicas(group).into_iter().filter(|node| *node != self.own_node()).map(NodeId).collect()
     }
 
-    fn check_any_reachable(&self, new_nodes: &[u128]) -> Result<(), StoreError> {
-        if new_nodes.iter().any(|node| self.controller.peers.can_reach(NodeId(*node))) {
+    /// Fails unless at least `needed` of a group's new nodes can be reached.
+    fn check_reachable(&self, new_nodes: &[u128], needed: usize) -> Result<(), StoreError> {
+        let mut absent = new_nodes.to_vec();
+        absent.retain(|node| !self.controller.peers.can_reach(NodeId(*node)));
+        if new_nodes.len() - absent.len() >= needed {
             return Ok(());
         }
-        let names = self.controller.copies.names_of(new_nodes).join(", ");
-        Err(StoreError::NoQuorum(format!("none of the table's new nodes can be reached: {names}")))
+        let names = self.controller.copies.names_of(&absent).join(", ");
+        Err(StoreError::NoQuorum(format!("too few of the table's new nodes can be reached; start {names}")))
     }
 
     /// Fails if a group has none of its `new_nodes` any more, as after its return to its sources.
@@ -258,7 +261,9 @@ impl GroupAllocator for ClusterTables {
             others.retain(|_, placed| placed.storage == now.storage);
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
-            this.check_any_reachable(&nodes)?;
+            // The balancer may have to replace the absent nodes of a partition one at a time.
+            let is_partition = controller.catalog.directory().is_partition(&table);
+            this.check_reachable(&nodes, if is_partition { 1 } else { nodes.len() / 2 + 1 })?;
             // List the nodes that already have the rows first. They need no transfer.
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
@@ -300,14 +305,13 @@ impl GroupAllocator for ClusterTables {
         Box::pin(async move {
             let new_nodes = this.controller.nodes_of(group).unwrap_or_default();
             loop {
-                let nodes = this.controller.nodes_of(group).unwrap_or_default();
                 this.check_still_moving(group, &new_nodes)?;
-                this.check_any_reachable(&nodes)?;
-                for node in nodes {
-                    let state = this.controller.replica_state(NodeId(node), group).await;
-                    if state.is_some_and(|state| state.voters.contains(&state.member)) {
-                        return Ok(());
-                    }
+                let placed = this.placed().remove(&group).unwrap_or_default();
+                let voters = placed.voting_nodes();
+                let quorum = voters.len() / 2 + 1;
+                this.check_reachable(&voters, quorum)?;
+                if this.controller.current_replicas(group, &placed).await.len() >= quorum {
+                    return Ok(());
                 }
                 sleep(POLL_INTERVAL).await;
             }

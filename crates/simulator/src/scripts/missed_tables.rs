@@ -12,12 +12,13 @@ use crate::invariants::termination;
 use crate::operations::membership;
 
 const SURVIVOR: usize = 1;
-const LOST: usize = 2;
+/// In descending order, because the removal of a node changes the later positions.
+const LOST: [usize; 2] = [3, 2];
 const MISSED: [&str; 3] = ["created", "db0", "recreated"];
 
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
     let create =
-        async |name: &str| retry(cluster, &format!("T.CREATE {name} COPIES n2,n3 STORAGE disc")).await;
+        async |name: &str| retry(cluster, &format!("T.CREATE {name} COPIES n2,n3,n4 STORAGE disc")).await;
     create("kept").await;
     create("recreated").await;
     retry(cluster, "T.PLACE db0 COPIES n1").await;
@@ -30,9 +31,13 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     retry(cluster, "T.DROP recreated").await;
     create("recreated").await;
     create("created").await;
-    retry(cluster, "T.PLACE db0 COPIES n2,n3").await;
-    membership::forget(cluster, LOST, OBSERVER).await.expect("the cluster is large enough");
+    retry(cluster, "T.PLACE db0 COPIES n2,n3,n4").await;
+    let _lost = LOST.map(|node| cluster.hold(node));
+    LOST.into_iter().for_each(|node| cluster.kill(node));
     drop(down);
+    for node in LOST {
+        membership::forget(cluster, node, OBSERVER).await.expect("the cluster is large enough");
+    }
 
     assert_eq!(retry(cluster, "T.READ kept 1").await, rows);
     let reported = async {

@@ -28,8 +28,8 @@ pub trait GroupAllocator: ClusterView {
     fn move_group(&self, attempt: AttemptId, group: u32, table: &str, placement: &Placement)
     -> Placing<bool>;
 
-    /// Waits until one of the nodes that are assigned to a group has its rows. Fails with `NoQuorum` if none of
-    /// them can be reached.
+    /// Waits until a quorum of the voters that are assigned to a group has its rows. Fails with `NoQuorum` if too few
+    /// of them can be reached.
     fn await_rows(&self, group: u32) -> Placing<()>;
 
     /// Waits until a quorum of the nodes that are assigned to a group has all writes that were acknowledged before
