@@ -176,6 +176,8 @@ pub(crate) struct Engine {
     peer_activity: PeerActivity,
     quiescence: Quiescence,
     fence: Fence,
+    /// Whether the member still waits for [`Links::may_take_part`].
+    is_waiting: bool,
     two_voters: TwoVoters,
     /// The index and data of every applied entry, for tests.
     #[cfg(test)]
@@ -231,6 +233,7 @@ impl Engine {
             peer_activity: PeerActivity::default(),
             quiescence: Quiescence::default(),
             fence: Fence::default(),
+            is_waiting: false,
             two_voters: TwoVoters::default(),
             #[cfg(test)]
             history: Vec::new(),
@@ -249,7 +252,9 @@ impl Engine {
         if !matches!(input, Input::Frame(_) | Input::Disconnected(..) | Input::Resume) {
             self.record_activity();
         }
+        self.end_wait_if_allowed();
         match input {
+            Input::Frame(_) | Input::ReceivedSnapshot(_) if self.is_waiting => {}
             Input::Frame(frame) => self.check_acknowledged(&frame).map(|()| self.handle_frame(frame))?,
             Input::CheckForWork | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
@@ -333,7 +338,8 @@ impl Engine {
         if self.installing.is_some() {
             return self.tick_installing();
         }
-        if !self.fence.is_closed {
+        self.end_wait_if_allowed();
+        if !self.fence.is_closed && self.may_campaign() {
             self.member.tick();
         }
         self.ticks += 1;

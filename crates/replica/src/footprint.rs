@@ -1,8 +1,8 @@
 //! Detects a directory that is an older copy of itself, before its member starts.
 //!
 //! Raft assumes that a member never forgets a vote or an acknowledged entry, and proposals assume that a start
-//! number is never reused. The other members remember enough to refute both: see [`Footprint`]. If none of them
-//! can be asked, `engine/outdated.rs` detects the same evidence later.
+//! number is never reused. The other members remember enough to refute both: see [`Footprint`]. `engine/outdated.rs`
+//! makes a member wait until one of them has been asked, and detects evidence that arrives later.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use crate::raft_replica::RaftReplica;
 /// What one replica knows about the earlier runs of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Footprint {
-    /// The member's latest start number that an applied proposal has carried.
+    /// The member's latest start number that a logged proposal has carried.
     pub(crate) start: Option<u64>,
     /// On the leader, its term and the highest index that the member has acknowledged in that term.
     pub(crate) acknowledged: Option<(u64, u64)>,

@@ -71,6 +71,8 @@ pub(crate) struct Journal {
     /// The position of the record written at startup, which serves as the start number. No message that uses
     /// this number may be sent until the record is durable.
     start: Option<Position>,
+    /// The record of the start, while it is [withheld](Self::withhold_start).
+    withheld: VecDeque<Unwritten>,
     /// Records waiting for log space.
     unwritten: VecDeque<Unwritten>,
     /// Number, term and position of records not yet known to be durable. The position is `None` if nothing
@@ -93,6 +95,7 @@ impl Journal {
             log: None,
             age: 0,
             start: None,
+            withheld: VecDeque::new(),
             unwritten: VecDeque::new(),
             unsynced: VecDeque::new(),
             syncs: VecDeque::new(),
@@ -140,11 +143,22 @@ impl Journal {
             log: Some(opened.log.clone()),
             age: snapshot.age,
             start: None,
+            withheld: VecDeque::new(),
             unwritten: vec![start; starts].into(),
             unsynced: VecDeque::new(),
             written: 0,
         };
         Ok((journal, opened, found))
+    }
+
+    /// Delays the record of this start until [`Self::release_start`] or the next record. An older copy of a directory
+    /// would otherwise get a higher start number with every restart, and no longer look older.
+    pub(crate) fn withhold_start(&mut self) {
+        self.withheld = std::mem::take(&mut self.unwritten);
+    }
+
+    pub(crate) fn release_start(&mut self) {
+        self.unwritten.append(&mut self.withheld);
     }
 
     /// The start number, which identifies this run of the member and increases with every restart. `None`
@@ -176,6 +190,7 @@ impl Journal {
             return Ok(());
         }
         let bytes = self.encode(record.hard, record.entries.iter())?;
+        self.release_start();
         self.unwritten.push_back(Unwritten { number, term, is_awaited: need == Need::Sync, bytes });
         self.write()
     }

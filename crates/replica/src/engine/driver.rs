@@ -97,7 +97,7 @@ fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String>
 
 impl Driver {
     pub(crate) fn new(mut engine: Engine, input_sender: Sender<Input>) -> Arc<Self> {
-        engine.member.campaign_if_sole_voter(engine.base.own);
+        engine.begin();
         let busy_poll = engine.context.timing.busy_poll;
         let state = Mutex::new(State::Running(Box::new(engine)));
         Arc::new(Self {

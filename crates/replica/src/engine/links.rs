@@ -44,6 +44,12 @@ pub trait Links: Send + Sync + 'static {
     /// How long the member has been unreachable, or `None` if it is reachable.
     fn unreachable_ms(&self, member: u64) -> Option<u64>;
 
+    /// Whether the member may vote and accept entries. This is `false` while its directory could be an older copy,
+    /// and never becomes `false` again.
+    fn may_take_part(&self) -> bool {
+        true
+    }
+
     /// Whether a learner of a data group may become a voter.
     fn may_vote(&self, _member: &Member) -> bool {
         true

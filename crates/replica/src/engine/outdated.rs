@@ -1,20 +1,53 @@
-//! Closes a running member whose directory turns out to be an older copy, and reports the
+//! Keeps an older copy of a member's directory from taking part in its group, and reports the
 //! [footprints](Footprint) of other members.
 
 use std::sync::atomic::Ordering;
 
-use raft::eraftpb::MessageType;
+use raft::eraftpb::{EntryType, MessageType};
 
 use super::Engine;
+use crate::entry::DecodedEntry;
 use crate::error::GroupError;
 use crate::footprint::Footprint;
 use crate::wire::Frame;
 
 impl Engine {
+    /// Begins to take part in the group, or to wait for [`Links::may_take_part`](super::Links::may_take_part).
+    pub(super) fn begin(&mut self) {
+        self.is_waiting = !self.context.links.may_take_part();
+        if self.is_waiting {
+            self.journal.withhold_start();
+        }
+        if self.may_campaign() {
+            self.member.campaign_if_sole_voter(self.base.own);
+        }
+    }
+
+    pub(super) fn end_wait_if_allowed(&mut self) {
+        if self.is_waiting && self.context.links.may_take_part() {
+            self.is_waiting = false;
+            self.journal.release_start();
+            self.member.campaign_if_sole_voter(self.base.own);
+        }
+    }
+
+    /// A waiting member receives no votes, so it can win only as the sole voter. In the main group that is allowed,
+    /// because no other member needs to be running.
+    pub(super) fn may_campaign(&self) -> bool {
+        !self.is_waiting || self.group() == 0
+    }
+
     pub(super) fn footprint(&self, member: u64) -> Footprint {
         let matched = self.member.min_match_index(|number| number == member);
+        // A replica that has just started has not applied its log yet.
+        let unapplied = self.member.log().after(self.context.shared.applied());
+        let logged = unapplied
+            .filter(|entry| entry.get_entry_type() == EntryType::EntryNormal)
+            .filter_map(|entry| DecodedEntry::of(&entry.data).ok())
+            .flat_map(|entry| entry.proposals)
+            .filter_map(|(head, _)| (head.proposer.member == member).then_some(head.proposer.start));
         Footprint {
-            start: self.machine.last_proposal(member).map(|(start, _)| start),
+            start: logged.chain(self.machine.last_proposal(member).map(|(start, _)| start)).max(),
             acknowledged: (1..u64::MAX).contains(&matched).then_some((self.member.leader().0, matched)),
             is_from_leader: self.member.is_leader(),
         }
