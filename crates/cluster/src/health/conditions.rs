@@ -9,7 +9,6 @@ use mnemon_replica::Member;
 use super::status::ClusterStatus;
 use crate::eventual::EventualReplicas;
 use crate::membership::State;
-use crate::membership::rejoining::second_cluster_alarm;
 use crate::network::peers::Absence;
 
 /// Grace period for a node that has not connected since this node started. It may be starting too.
@@ -68,7 +67,6 @@ impl ClusterStatus {
         let single = all.filter(|(_, of)| of.partition_layout.copies == 1);
         alarms.extend(one_copy(&single.map(|(name, _)| name).collect::<Vec<_>>()));
         alarms.extend(self.users_differ(&members));
-        alarms.extend(second_cluster_alarm(&self.peers.links().former_peers()));
         alarms
     }
 

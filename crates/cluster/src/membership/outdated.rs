@@ -11,11 +11,10 @@ use std::path::PathBuf;
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
-use tokio::sync::watch;
 
 use super::joining::{Entering, blocking};
 use super::rejoining::{FormerCluster, REJOIN};
-use super::standing::REPLY_WITHIN;
+use super::standing::{REPLY_WITHIN, confirm_directory};
 use super::{State, announce};
 use crate::health::conditions::table_list;
 use crate::health::status::ClusterStatus;
@@ -33,18 +32,20 @@ const RESTART_OUTDATED: &str = "this node was started from an older copy of its 
 
 impl Entering {
     /// Whether another member knows of a start or an acknowledgement that the main group's log lacks, or a disposable
-    /// node was removed. Fails if the directory is a copy of a running node's.
+    /// node was removed. Fails if the directory is a copy of a running node's, or belongs to a second cluster.
     pub(super) async fn is_outdated(
         &self,
         cluster: &FormerCluster,
         number: u64,
         log: LogExtent,
     ) -> Result<bool, String> {
+        self.check_no_second_cluster()?;
         if cluster.addresses.is_empty() && self.join.is_empty() {
             return Ok(false);
         }
         self.peers.links().join_cluster(cluster.id);
         let standings = self.ask_members(&cluster.addresses).await?;
+        *self.peers.unconfirmed_log.lock() = standings.is_empty().then_some(log);
         Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint))
             || self.is_disposable && self.was_removed(number, &standings).await)
     }
@@ -104,9 +105,10 @@ impl Entering {
     }
 }
 
-/// Stops the node if the main group's replica closes because its directory, at `path`, is outdated.
+/// Stops the node if its directory, at `path`, turns out to be outdated after the main group's replica has started.
 pub(crate) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
-    if main.ended().await.is_none() || !main.is_outdated() {
+    if confirm_directory(&cluster.peers, main).await && (main.ended().await.is_none() || !main.is_outdated())
+    {
         return;
     }
     let (members, peers) = (main.status().borrow().members.clone(), &cluster.peers);
@@ -116,21 +118,18 @@ pub(crate) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftRepli
     addresses.sort_unstable();
     addresses.dedup();
     let former = FormerCluster { id: main.membership().cluster, addresses };
-    stop_to_rejoin(former, path, &cluster.state_sender, RESTART_OUTDATED).await;
+    mark_and_stop(cluster, former, (path, OUTDATED), RESTART_OUTDATED.to_owned()).await;
 }
 
-/// Marks the directory at `path`, so that the next start rejoins `cluster`, and stops the node with `cause`.
-pub(super) async fn stop_to_rejoin(
-    cluster: FormerCluster,
-    path: PathBuf,
-    state_sender: &watch::Sender<State>,
-    cause: &str,
+/// Records the `former` cluster in a file that the next start reads, and stops the node with `cause`.
+pub(super) async fn mark_and_stop(
+    cluster: &ClusterStatus,
+    former: FormerCluster,
+    (path, file): (PathBuf, &'static str),
+    cause: String,
 ) {
-    if let Err(failure) = blocking(move || cluster.write(&path, OUTDATED)).await {
-        tracing::error!(
-            cause = failure,
-            "cannot record that this node must rejoin its cluster as a new member"
-        );
+    if let Err(failure) = blocking(move || former.write(&path, file)).await {
+        tracing::error!(cause = failure, "cannot record that this node must not resume its membership");
     }
-    announce(state_sender, State::Removed(cause.to_owned()));
+    announce(&cluster.state_sender, State::Removed(cause));
 }

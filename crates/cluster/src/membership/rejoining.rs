@@ -5,9 +5,9 @@
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_api::{Alarm, Severity};
 use mnemon_disc::volume;
 use mnemon_links::FormerPeer;
 use mnemon_replica::{GroupError, RaftReplica};
@@ -16,14 +16,16 @@ use serde::{Deserialize, Serialize};
 
 use super::State;
 use super::joining::Entering;
-use super::outdated::stop_to_rejoin;
+use super::outdated::{OUTDATED, mark_and_stop};
 use crate::health::status::ClusterStatus;
 use crate::network::wire::{decode, encode};
 
 /// The file that names the cluster to join. It is ignored once the directory belongs to a member.
 pub(super) const REJOIN: &str = "rejoin";
-/// How often a founder that is still alone checks for former peers.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The file that names another cluster which expects this node. The node does not start while it exists.
+const SECOND_CLUSTER: &str = "second-cluster";
+/// How often a member checks for former peers.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 const RESTART_FOUNDER: &str = "this node has founded an empty cluster, but another cluster expects a node with its \
      name at its address; start the node again, and it rejoins that cluster as a new member";
@@ -53,9 +55,29 @@ impl FormerCluster {
     pub(crate) fn write(&self, directory: &Path, name: &str) -> Result<(), GroupError> {
         Ok(volume::write_file(directory, name, &encode(self))?)
     }
+
+    /// Explains why the member with the directory `path` does not run.
+    fn describe_conflict(&self, path: &Path) -> String {
+        format!(
+            "this node does not serve its cluster, because members of another cluster expect a node with its name at \
+             its address; it was probably started without its data directory, and founded a second cluster. To \
+             join the other cluster, move {directory} out of the data directory and start the node with --join \
+             {members}. To export this cluster's data first, or to keep both clusters, delete {marker} and start the \
+             node with another --cluster address",
+            directory = path.display(),
+            members = self.addresses.join(","),
+            marker = path.join(SECOND_CLUSTER).display(),
+        )
+    }
 }
 
 impl Entering {
+    /// Fails if an earlier run has met another cluster that expects this node. That cluster may be down now.
+    pub(super) fn check_no_second_cluster(&self) -> Result<(), String> {
+        FormerCluster::read(&self.path, SECOND_CLUSTER)
+            .map_or(Ok(()), |other| Err(other.describe_conflict(&self.path)))
+    }
+
     /// If this node has a former cluster, makes it join that one instead of founding a cluster.
     pub(super) async fn prefer_former_cluster(&mut self) -> Result<(), String> {
         let mut former = FormerCluster::read(&self.path, REJOIN);
@@ -71,6 +93,8 @@ impl Entering {
             }
         }
         if let Some(former) = former {
+            // Nodes with `--expect` must not count this one towards a new cluster.
+            self.peers.has_cluster.store(true, Ordering::SeqCst);
             self.peers.links().join_cluster(former.id);
             self.join.extend(former.addresses);
             self.expect = None;
@@ -79,21 +103,27 @@ impl Entering {
     }
 }
 
-/// Stops a founder whose former peers reach it too late, if it is still alone and empty. Its next start rejoins
-/// them. Any other founder keeps running, and raises the [alarm](second_cluster_alarm).
+/// Stops a member that another cluster also takes for its own. A founder that is still alone and empty joins that
+/// cluster at its next start. Otherwise both clusters have data, so the operator must choose.
 pub(crate) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
     // A node may look empty while it is starting.
     drop(cluster.state.clone().wait_for(|state| *state == State::In).await);
-    loop {
+    while main.closed().is_none() {
+        if let Some(former) = FormerCluster::of(&cluster.peers.links().former_peers()) {
+            let (file, cause) = if main.status().borrow().last_member == 1 && is_empty(&cluster.catalog) {
+                (OUTDATED, RESTART_FOUNDER.to_owned())
+            } else {
+                (SECOND_CLUSTER, former.describe_conflict(&path))
+            };
+            // A program that embeds the node may keep running.
+            let copies = cluster.copies.all();
+            drop(
+                mnemon_platform::spawn_blocking(move || copies.iter().for_each(|copy| copy.member.close()))
+                    .await,
+            );
+            return mark_and_stop(cluster, former, (path, file), cause).await;
+        }
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if main.closed().is_some() || main.status().borrow().last_member != 1 {
-            return;
-        }
-        if let Some(former) = FormerCluster::of(&cluster.peers.links().former_peers())
-            && is_empty(&cluster.catalog)
-        {
-            return stop_to_rejoin(former, path, &cluster.state_sender, RESTART_FOUNDER).await;
-        }
     }
 }
 
@@ -109,43 +139,11 @@ fn is_empty(catalog: &Catalog) -> bool {
             .all(|table| table.is_database() && table.here().is_none_or(|rows| rows.size() == 0))
 }
 
-/// The alarm of a member that another cluster also takes for its own.
-pub(crate) fn second_cluster_alarm(peers: &[FormerPeer]) -> Option<Alarm> {
-    let former = FormerCluster::of(peers)?;
-    let names: Vec<&str> = peers.iter().map(|peer| peer.name.as_str()).collect();
-    Some(Alarm {
-        name: "second_cluster".to_owned(),
-        text: format!(
-            "members of another cluster ({}) expect a node with this name at this address: this node has \
-             probably lost its data directory and founded a second cluster, so its clients see different data",
-            names.join(", ")
-        ),
-        severity: Severity::Critical,
-        cure: format!(
-            "Export the data that you need from this node. Then stop it, move the directory `cluster` out of \
-             its data directory, and start it with --join {}. If two clusters are intended, run `mnemon ctl \
-             forget` with this node's name in the other cluster.",
-            former.addresses.join(",")
-        ),
-        ..Alarm::default()
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
-
-    #[test]
-    fn former_peers_raise_a_critical_alarm_that_names_their_addresses() {
-        let peer =
-            |name: &str| FormerPeer { cluster: 1, name: name.to_owned(), address: format!("{name}:7101") };
-        assert_eq!(second_cluster_alarm(&[]), None);
-        let alarm = second_cluster_alarm(&[peer("n2"), peer("n3")]).unwrap();
-        assert_eq!(alarm.severity, Severity::Critical);
-        assert!(alarm.cure.contains("--join n2:7101,n3:7101"), "{}", alarm.cure);
-    }
 
     #[test]
     fn the_encoding_is_pinned() {

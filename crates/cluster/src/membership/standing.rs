@@ -1,25 +1,57 @@
 //! A starting member asks the other members what they know about it, before it takes part in any group.
 //! That reveals an older copy of its directory (`outdated.rs`), and a copy whose original is running.
 //!
-//! The node does not wait for unreachable members, because it may be needed for a quorum or for `ctl recover`.
+//! If no member replies, the node starts its replicas, so that it can reply to others that start and run `ctl recover`.
+//! They neither vote nor accept entries until one has replied. It cannot wait for all, because a quorum may need it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_links::{ClusterError, NodeId};
+use mnemon_replica::RaftReplica;
+use mnemon_store::Group as _;
 use mnemon_table::Catalog;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::joining::Entering;
 use crate::network::discovering::resolved;
 use crate::network::group_links::GroupCopy;
+use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, Standing, decode, encode};
 
 /// How long silent members delay the start if the leader does not reply.
 pub(crate) const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// How long the node's previous address delays the start if its machine has just become silent.
 const ORIGINAL_WITHIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// If no member has replied during the start, waits until one does. Returns `false` if the directory is outdated, and
+/// otherwise lets the replicas take part.
+pub(super) async fn confirm_directory(peers: &Peers, main: &RaftReplica) -> bool {
+    let Some(log) = *peers.unconfirmed_log.lock() else { return true };
+    loop {
+        let nodes = peers.links().reachability().into_iter().map(|(node, _)| node);
+        let calls = nodes
+            .filter(|node| peers.can_reach(*node))
+            .map(|node| peers.links().call(node, encode(&Request::Standing), REPLY_WITHIN));
+        let replies = join_all(Vec::from_iter(calls)).await.into_iter().flatten();
+        let is_older = replies.filter_map(|reply| match decode(&reply)? {
+            Reply::Standing(standing) => Some(log.is_older_than(&standing.footprint)),
+            _ => None,
+        });
+        match is_older.max() {
+            // This node is the sole voter, for example after `ctl recover`. The replies may describe its current run.
+            _ if main.is_leader() => break,
+            Some(true) => return false,
+            Some(false) => break,
+            None => sleep(POLL_INTERVAL).await,
+        }
+    }
+    *peers.unconfirmed_log.lock() = None;
+    true
+}
 
 /// Replies to [`Request::Standing`].
 pub(crate) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) -> Reply {

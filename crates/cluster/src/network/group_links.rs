@@ -205,6 +205,10 @@ impl mnemon_replica::Links for GroupLinks {
         Some(u64::try_from(absence.since.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
+    fn may_take_part(&self) -> bool {
+        self.peers.unconfirmed_log.lock().is_none()
+    }
+
     fn may_vote(&self, member: &Member) -> bool {
         if self.peers.stopping.has(NodeId(member.node)) || !self.peers.can_reach(NodeId(member.node)) {
             return false;

@@ -9,7 +9,7 @@ use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
 use mnemon_distribution::DownReason;
 use mnemon_links::{Links, NodeId, Reachability};
-use mnemon_replica::Member;
+use mnemon_replica::{LogExtent, Member};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -76,6 +76,8 @@ pub(crate) struct Peers {
     pub(crate) has_joined: AtomicBool,
     /// Whether this node is a cluster member, even if its main replica is not open yet.
     pub(crate) has_cluster: AtomicBool,
+    /// The main group's log as this node found it, until another member has been asked whether it is outdated.
+    pub(crate) unconfirmed_log: Mutex<Option<LogExtent>>,
     pub(crate) stopping: Departures,
     /// The stopping nodes that are about to close their replicas.
     pub(crate) closing: Departures,
@@ -104,6 +106,7 @@ impl Peers {
             runtime: Handle::current(),
             has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
+            unconfirmed_log: Mutex::default(),
             stopping: Departures::default(),
             closing: Departures::default(),
             disconnecting: Departures::default(),
