@@ -19,7 +19,7 @@ use crate::scripts::{
     absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops, guarantees,
     large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
     replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_switch, turnover,
-    two_copies,
+    two_copies, wrong_directories,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -79,6 +79,16 @@ pub enum Mode {
     RefusedConnections,
     /// A start with an empty directory, followed by one with the real one. Needs three nodes and no tables.
     UnmountedVolume,
+    /// A start from an older copy of the directory while the other nodes are down. Needs three nodes and no tables.
+    OlderDirectory,
+    /// Restarts of one node while the others are down or lost. Needs three nodes and no tables.
+    LoneStart,
+    /// A founder that starts first, and without its directory. Needs three nodes and no tables.
+    SecondCluster,
+    /// The same for each of three nodes that `start_together`. Needs no tables.
+    ExpectedNodes,
+    /// A move of a whole group to two nodes, one of which is down or slow. Needs five nodes and no tables.
+    MoveToPair,
     /// A restart during a cut between two replicas. Needs three nodes and no tables.
     HiddenSource,
     /// A leave while a spare node is down, and then the loss of a copy. Needs five nodes and no tables.
@@ -181,6 +191,11 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::SlowStart => two_copies::check_slow_start(cluster).await,
         Mode::RefusedConnections => absent_nodes::check_refused_connections(cluster).await,
         Mode::UnmountedVolume => absent_nodes::check_unmounted_volume(cluster).await,
+        Mode::OlderDirectory => wrong_directories::check_older_copy(cluster).await,
+        Mode::LoneStart => wrong_directories::check_lone_start(cluster).await,
+        Mode::SecondCluster => wrong_directories::check_second_cluster(cluster).await,
+        Mode::ExpectedNodes => wrong_directories::check_expected_nodes(cluster).await,
+        Mode::MoveToPair => lost_target::check_pair(cluster).await,
         Mode::HiddenSource => absent_nodes::check_hidden_source(cluster).await,
         Mode::Substitutes => absent_nodes::check_substitutes(cluster).await,
         Mode::StoppingPrimary => graceful_stops::check_transactions(cluster).await,

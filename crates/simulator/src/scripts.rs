@@ -23,3 +23,4 @@ pub(crate) mod stalled_switch;
 mod steps;
 pub(crate) mod turnover;
 pub(crate) mod two_copies;
+pub(crate) mod wrong_directories;

@@ -7,7 +7,7 @@ use mnemon_http::api::Changes;
 use mnemon_testkit::Random;
 use tokio::time::sleep;
 
-use super::steps::{OBSERVER, retry};
+use super::steps::{OBSERVER, retry, until_all_ready};
 use crate::client::http;
 use crate::cluster::{Cluster, POLL};
 use crate::invariants::termination;
@@ -59,6 +59,30 @@ pub(crate) async fn check_partition(cluster: &Rc<Cluster>) {
     let _down = cluster.hold(target);
     cluster.kill(target);
     until_unassigned(cluster, target).await;
+    expect(cluster, &rows).await;
+}
+
+/// A move to two nodes is done only when both have the rows, so that the old node and a new one may then fail.
+pub(crate) async fn check_pair(cluster: &Rc<Cluster>) {
+    const OTHER: usize = 3;
+    let rows = create(cluster, "COPIES n2 STORAGE disc").await;
+    let place = || command(cluster, OBSERVER, None, "T.PLACE t COPIES n3,n4");
+    let down = cluster.hold(TARGET);
+    cluster.terminate(TARGET).await;
+    sleep(Duration::from_secs(1)).await;
+    place().await.expect_err("one of the new nodes is down");
+    assert!(is_assigned(cluster, SOURCE).await, "the move must not begin");
+    // The job may have ended already.
+    drop(command(cluster, OBSERVER, None, "T.CANCEL t").await);
+    drop(down);
+    until_all_ready(cluster).await;
+
+    cluster.network.throttles.borrow_mut().insert(TARGET, Throttle { bytes_per_s: 60_000, ..SLOW_LINK });
+    place().await.expect("both nodes are up");
+    let _down = [SOURCE, OTHER].map(|node| cluster.hold(node));
+    cluster.kill(SOURCE);
+    cluster.kill(OTHER);
+    cluster.network.throttles.borrow_mut().clear();
     expect(cluster, &rows).await;
 }
 

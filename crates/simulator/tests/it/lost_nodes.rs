@@ -40,6 +40,33 @@ fn an_empty_directory_does_not_replace_the_last_copy() {
 }
 
 #[test]
+fn an_older_directory_waits_until_a_member_replies() {
+    assert_passes(&cluster(3), Mode::OlderDirectory);
+}
+
+#[test]
+fn a_node_that_starts_alone_continues_with_another_or_after_recover() {
+    assert_passes(&cluster(3), Mode::LoneStart);
+}
+
+#[test]
+fn a_founder_that_learns_of_its_earlier_cluster_stops_and_stays_stopped() {
+    assert_passes(&cluster(3), Mode::SecondCluster);
+}
+
+#[test]
+fn an_empty_node_with_expect_founds_no_second_cluster() {
+    let mut scenario = cluster(3);
+    scenario.settings.start_together = true;
+    assert_passes(&scenario, Mode::ExpectedNodes);
+}
+
+#[test]
+fn a_group_has_moved_only_when_a_quorum_of_its_new_nodes_has_the_rows() {
+    assert_passes(&cluster(5), Mode::MoveToPair);
+}
+
+#[test]
 fn a_node_is_not_ready_without_rows_that_another_member_can_reach() {
     assert_passes(&cluster(3), Mode::HiddenSource);
 }
