@@ -72,7 +72,7 @@ impl Export {
     /// Captures the current state of a table or of one of `db0`…`db15`.
     ///
     /// # Errors
-    /// `Table` if it does not exist or is unreachable.
+    /// `Table` if it does not exist, is unreachable or has no quorum.
     pub async fn open(catalog: &Catalog, name: &str) -> Result<Self, BackupError> {
         catalog.catch_up_if_unknown(name).await?;
         let names = [name.to_owned()];
@@ -81,6 +81,8 @@ impl Export {
             partitions.is_some_and(|of| of.partition_layout.consistency == Consistency::Strong)
         };
         if !needs_cut() {
+            // Without a quorum, the snapshot would have the state of this node's replica, however old it is.
+            catalog.get(name)?.caught_up().await?;
             let moment = catalog.admin().moment_of(Some(&names[..]), SNAPSHOT_TTL_MS).await;
             // The table may have been partitioned in the meantime.
             if !needs_cut() {

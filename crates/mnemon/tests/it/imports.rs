@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use crate::cluster::{cluster, stop};
+use crate::cluster::{cluster, cluster_with, stop};
 use crate::placements::{EVENTUAL, STRONG, define};
 use crate::remote::on;
 
@@ -130,5 +130,21 @@ async fn an_export_of_a_partitioned_table_shows_the_instant_at_which_it_was_open
     assert_eq!(block_in_place(|| export.write(TextFormat::Jsonl, &mut text)).unwrap(), 16);
     let text = String::from_utf8(text).unwrap();
     assert!(text.lines().all(|line| line.ends_with(":1}")), "{text}");
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_without_a_quorum_fails_instead_of_writing_old_rows() {
+    let nodes =
+        cluster_with("export_without_quorum", 2, |node| node.quorum_wait(Duration::from_secs(2))).await;
+    nodes[0].open_or_create::<(u8, u8)>("accounts").await.unwrap();
+    let accounts = nodes[1].open_or_create::<(u8, u8)>("accounts").await.unwrap();
+    nodes[0].shutdown().await;
+    // The lease of the last leader may still allow reads.
+    while accounts.read(&1).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    let export = Export::open(nodes[1].catalog(), "accounts").await;
+    assert!(matches!(export, Err(BackupError::Table(TableError::NoQuorum(_)))));
     stop(nodes).await;
 }
