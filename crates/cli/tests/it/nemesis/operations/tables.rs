@@ -70,5 +70,10 @@ pub(super) fn transform(attempt: &Attempt<'_>) -> Result<(), Failure> {
     let table = attempt.choose(&["everywhere", "in_ram", "moved", "copied"]);
     let earlier = describe(attempt, table)?.table.attributes.into_iter().nth(2);
     let dropping = earlier.map(|attribute| format!(" DROP {}", attribute.name)).unwrap_or_default();
-    attempt.command(&format!("T.TRANSFORM {table} ATTRS key,val,added{}{dropping}", attempt.number))
+    let command = format!("T.TRANSFORM {table} ATTRS key,val,added{}", attempt.number);
+    match attempt.command(&format!("{command}{dropping}")) {
+        // The release in the upgrade test has no `DROP`, and discards the attribute without it.
+        Err(cause) if cause.has_code("ERR") && !dropping.is_empty() => attempt.command(&command),
+        result => result,
+    }
 }
