@@ -10,6 +10,12 @@ impl Engine {
     pub(super) fn fail_overdue(&mut self) {
         let now_ms = self.now_ms();
         self.context.shared.proposals.lock().start_timeouts(now_ms);
+        // Reads are not registered, and so have no deadline of their own, until the start is recorded. That can take
+        // indefinitely long.
+        let timeout_ticks = self.context.timing.request_timeout_ms().div_ceil(self.context.timing.tick_ms());
+        if !self.reads.has_begun() && self.ticks.is_multiple_of(timeout_ticks) {
+            fail_readers(self.context.shared.take_readers(), &self.missing());
+        }
         let Some(time_ms) = now_ms.checked_sub(self.context.timing.request_timeout_ms()) else {
             return;
         };
