@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
 use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
@@ -80,9 +81,16 @@ impl SnapshotMeta {
         let sources: BTreeMap<u32, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.sources)).collect();
         bytes.extend(encode(&sources)?);
-        bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
-        bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
-        bytes.extend(encode(&self.machine.default_copies)?);
+        // Only the main group knows the level.
+        let default_copies = &self.machine.default_copies;
+        if self.machine.level >= FormatLevel::FAILOVER
+            || self.machine.has_forgotten_members
+            || default_copies.is_some()
+        {
+            bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
+            bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
+            bytes.extend(encode(default_copies)?);
+        }
         Ok(bytes)
     }
 
@@ -376,6 +384,10 @@ mod tests {
         };
         assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
         mnemon_testkit::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
+
+        let mut founded = snapshot.clone();
+        founded.machine.default_copies = Some(DefaultCopies { placement: "all".to_owned(), last_member: 0 });
+        assert_eq!(SnapshotMeta::read(&founded.to_bytes().unwrap()).unwrap().machine, founded.machine);
 
         let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
         let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();
