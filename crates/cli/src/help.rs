@@ -16,6 +16,7 @@ const EXAMPLES: &[&str] = &[
     "ctl status --connect http://10.0.0.1:7072 -o json",
     "ctl nodes",
     "ctl placement -o json",
+    "ctl default-copies all",
     "ctl leave --connect http://10.0.0.3:7072",
     "ctl forget n3",
     "ctl recover --keep n1 --connect http://10.0.0.1:7072",

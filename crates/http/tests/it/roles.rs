@@ -56,6 +56,7 @@ const EXPECTED: &str = "
     POST /api/v1/nodes/{name}/remove admin
     POST /api/v1/nodes/{name}/drain admin
     GET /api/v1/cluster viewer
+    POST /api/v1/default-copies admin
     POST /api/v1/leave admin
     POST /api/v1/start-leave admin
     GET /api/v1/rolling-restart viewer

@@ -170,10 +170,8 @@ async fn a_restore_or_a_move_does_not_finish_with_one_of_two_copies() {
     assert_eq!(refused.word(), "NOQUORUM", "{refused}");
     assert_eq!(table.read(&0).await.unwrap(), Some((0, "new".to_owned())));
 
-    // Its group has a second table, so the rows must be copied.
-    for name in ["moved", "stays"] {
-        node.create_table::<(u8, u8)>(name).copies(on(&["n1"])).await.unwrap();
-    }
+    // The main group does not move, so the rows must be copied.
+    node.create_table::<(u8, u8)>("moved").copies(Placement::All).await.unwrap();
     let refused = node.place_table("moved", on(&["n1", "n3"])).await.unwrap_err();
     assert!(refused.to_string().contains("fewer than 2 copies"), "{refused}");
     stop(nodes).await;

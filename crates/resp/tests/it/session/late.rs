@@ -31,17 +31,22 @@ fn transformed_meanwhile(commands: &[&str]) -> (String, Vec<String>) {
 }
 
 #[test]
-fn what_was_planned_by_the_old_schema_is_refused_after_a_transformation() {
-    for command in [
-        "T.WRITE payments [1,11,21]",
-        "T.WRITE payments [2,11,21] NX",
-        "T.COUNTER payments 1 from 5",
-        "T.DELETEOBJECT payments [1,20,10]",
+fn a_plan_for_the_old_schema_is_not_applied_after_a_transformation() {
+    const UNCHANGED: &str = r#"{"id":1,"to":20,"from":10}"#;
+    for (command, changed) in [
+        (r#"T.WRITE payments {"id":1,"from":11,"to":21}"#, &[r#"{"id":1,"to":21,"from":11}"#][..]),
+        (r#"T.WRITE payments {"id":2,"from":11,"to":21} NX"#, &[UNCHANGED, r#"{"id":2,"to":21,"from":11}"#]),
+        ("T.COUNTER payments 1 from 5", &[r#"{"id":1,"to":20,"from":15}"#]),
+        (r#"T.DELETEOBJECT payments {"id":1,"from":20,"to":10}"#, &[UNCHANGED]),
     ] {
-        for commands in [&[command][..], &["MULTI", command, "T.WRITE payments [3,1,2]", "EXEC"]] {
-            let (answer, records) = transformed_meanwhile(commands);
-            assert!(answer.starts_with("-TRYAGAIN "), "{commands:?}: {answer}");
-            assert_eq!(records, [r#"{"id":1,"to":20,"from":10}"#], "{commands:?}");
-        }
+        // A single command may be planned again.
+        let (answer, records) = transformed_meanwhile(&[command]);
+        let expected = if answer.starts_with("-TRYAGAIN ") { &[UNCHANGED][..] } else { changed };
+        assert_eq!(records, expected, "{command}: {answer}");
+
+        let (answer, records) =
+            transformed_meanwhile(&["MULTI", command, "T.WRITE payments [3,1,2]", "EXEC"]);
+        assert!(answer.starts_with("-TRYAGAIN "), "{command}: {answer}");
+        assert_eq!(records, [UNCHANGED], "{command}");
     }
 }
