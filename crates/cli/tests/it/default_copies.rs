@@ -1,4 +1,4 @@
-//! A cluster shares its data unless it is told otherwise, and is honest about the data that stays local.
+//! A cluster shares its data by default, and reports the data that stays local.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ fn writes_through_every_interface_survive_the_loss_of_any_node() {
 #[test]
 fn local_data_is_not_counted_by_wait_and_is_not_left_behind_unasked() {
     let mut cluster = Cluster::found("local-data", LOCAL);
-    // The cluster's default applies, whatever another node is told.
+    // The default of the cluster overrides the option of another node.
     cluster.flags = vec!["--default-copies".to_owned(), "all".to_owned()];
     cluster.join();
     cluster.join();

@@ -1,4 +1,4 @@
-//! Reports the data that only this node has, although nobody has asked for that.
+//! Reports the data that only this node has, unless it was declared local.
 
 use mnemon_api::{Alarm, Failure, Leave};
 use mnemon_table::database_number;
