@@ -25,9 +25,9 @@ pub(crate) struct NodeTable {
 fn options(kind: StoreKind) -> Option<&'static [&'static str]> {
     let options: &'static [&'static str] = match kind {
         StoreKind::Local => &["STORAGE", "ram", "COPIES", "local"],
-        StoreKind::Disc => &["STORAGE", "disc", "DURABILITY", "interval:1000", "COPIES", "local"],
+        StoreKind::Disc => &["STORAGE", "disc", "DURABILITY", "commit", "COPIES", "local"],
         StoreKind::Replicated => &["STORAGE", "ram", "COPIES", "all"],
-        StoreKind::ReplicatedDisc => &["STORAGE", "disc", "DURABILITY", "interval:1000", "COPIES", "all"],
+        StoreKind::ReplicatedDisc => &["STORAGE", "disc", "DURABILITY", "commit", "COPIES", "all"],
         StoreKind::Eventual => &["CONSISTENCY", "eventual"],
         StoreKind::Partitioned => &["STORAGE", "ram", "COPIES", "1", "PARTITIONS", "64"],
         _ => return None,

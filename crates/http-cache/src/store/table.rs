@@ -9,17 +9,15 @@ use mnemon::{Consistency, Durability, Node, Object, Placement, Table, TableBuild
 use crate::error::FetchError;
 use crate::store::{AnswerStore, Kept, StoreFuture, StoreKind, failed};
 
-/// How long a response in a disk table may remain unsynced.
-const SYNC_EVERY: Durability = Durability::Interval(1_000);
 /// The number of partitions of a partitioned store. Enough to spread the data over a dozen nodes.
 const PARTITIONS: u32 = 64;
 
 /// Applies the storage and placement options of a store kind.
 pub(crate) fn with_placement<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder<T> {
     match kind {
-        StoreKind::Disc => table.copies(Placement::Local).disc(SYNC_EVERY),
+        StoreKind::Disc => table.copies(Placement::Local).disc(Durability::Commit),
         StoreKind::Replicated => table.copies(Placement::All).ram(),
-        StoreKind::ReplicatedDisc => table.copies(Placement::All).disc(SYNC_EVERY),
+        StoreKind::ReplicatedDisc => table.copies(Placement::All).disc(Durability::Commit),
         StoreKind::Eventual => table.consistency(Consistency::Eventual),
         StoreKind::Partitioned => table.partitioned(PARTITIONS).copies(Placement::Count(1)).ram(),
         StoreKind::Local | StoreKind::Process => table.copies(Placement::Local).ram(),

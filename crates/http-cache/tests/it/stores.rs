@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use mnemon::Node;
-use mnemon_http_cache::{HeaderMap, HttpCache, Source, StoreKind, Strategy};
+use mnemon::{Durability, Node};
+use mnemon_http_cache::{HeaderMap, HttpCache, Kept, Source, StoreKind, Strategy};
 
 use crate::origin::Origin;
 
@@ -104,6 +104,18 @@ async fn answers_outlive_a_restart_on_disc() {
         }
         node.shutdown().await;
     }
+}
+
+/// Otherwise a power loss could undo an invalidation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stores_on_disc_sync_each_change() {
+    let node = node(&directory("synced")).await;
+    for kind in [StoreKind::Disc, StoreKind::ReplicatedDisc] {
+        HttpCache::builder().store(kind).open(&node).await.unwrap();
+        let table = node.table::<Kept>(&kind.table()).unwrap();
+        assert_eq!(table.schema().durability(), Durability::Commit, "{kind}");
+    }
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
