@@ -98,14 +98,7 @@ fn a_disc_only_table_stays_within_its_memory_budget_as_it_grows() {
     let data = place("larger");
     let (node, mut client) = start(&data);
     let mut create = cmd("T.CREATE");
-    create
-        .arg("large")
-        .arg("KIND")
-        .arg("ordered_set")
-        .arg("ATTRS")
-        .arg("id:int,text")
-        .arg("DROP")
-        .arg("more");
+    create.arg("large").arg("KIND").arg("ordered_set").arg("ATTRS").arg("id:int,text");
     create.arg("STORAGE").arg("disc_only").arg("DURABILITY").arg("none");
     create.query::<()>(&mut client).expect("a new table");
     let before = resident_bytes(&node, "VmRSS");
@@ -136,7 +129,7 @@ fn a_disc_only_table_stays_within_its_memory_budget_as_it_grows() {
     let transformed = resident_bytes(&node, "VmHWM");
     assert!(transformed < bound + MOVE_BYTES, "{transformed} bytes of a transformation, {sixteen} before");
     transform = cmd("T.TRANSFORM");
-    transform.arg("large").arg("ATTRS").arg("id:int,text");
+    transform.arg("large").arg("ATTRS").arg("id:int,text").arg("DROP").arg("more");
     assert_eq!(transform.query::<u64>(&mut client).expect("the old shape"), 2 * ROWS);
     drop(client);
     node.signal("TERM");
