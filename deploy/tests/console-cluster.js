@@ -56,9 +56,15 @@ async function cancel(page, url) {
 }
 
 async function removal(page, url) {
-  step("A node is removed, and the overview shows its partitions move.");
+  step("A node that a placement names is not removed.");
   await open(page, url, "");
   await row(page, /^n3/).getByRole("link").click();
+  await agree(button(page, "Remove from the cluster"));
+  await page.getByText("the placement of far names this node").waitFor();
+  await button(page.getByRole("alertdialog"), "Close").click();
+
+  step("A node is removed, and the overview shows its partitions move.");
+  await command(url, "T.PLACE", "far", "COPIES", "n1,n2");
   await agree(button(page, "Remove from the cluster"));
   await open(page, url, "");
   await page.locator(".link.move text").first().waitFor();

@@ -190,7 +190,7 @@ async function lostNodes(page, [n1, n2, n3]) {
   const incident = page.locator(".incident");
   for (const name of ["", "alarms"]) {
     await open(page, n1.url, name);
-    await incident.filter({ hasText: /critical.*n2, n3 are down.*Unavailable tables: carts, orders.*Start each stopped node/ }).waitFor();
+    await incident.filter({ hasText: /critical.*n2, n3 are down.*Unavailable tables: carts, db0, orders.*Start each stopped node/ }).waitFor();
     assert.equal(await page.locator("section > .alarms > li").count(), 1);
     assert.equal(await page.locator("h2 .count").textContent(), "1");
     const commands = await incident.locator("> pre").allTextContents();
