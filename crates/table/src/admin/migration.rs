@@ -148,10 +148,11 @@ impl<'m> Migration<'m> {
             self.catch_up(&mut streams, copying, rows).await?;
             self.progress.enter("switching", 0);
             if self.fenced_round(&mut streams, copying).await? {
-                copying.write_deferred(self.source).await?;
-                return self.await_quorum(copying.target.groups(self.admin)).await.map(|()| records);
+                return Ok(records);
             }
             tokio::time::sleep(PAUSE_BETWEEN_FENCES).await;
+            // If the target has lost its quorum, fail while no write waits.
+            self.await_quorum(copying.target.groups(self.admin)).await?;
         }
     }
 

@@ -32,7 +32,8 @@ pub(super) enum Fenced<'m> {
 }
 
 impl<'m> Migration<'m> {
-    /// Fences the source and copies the last changes. Returns `false` if the fence was lifted at its time limit.
+    /// Fences the source and copies the last changes to a quorum of the target's nodes. Returns `false` if the fence
+    /// was lifted because that did not succeed within its time limit.
     pub(super) async fn fenced_round(
         &self,
         streams: &mut [RowStream],
@@ -40,7 +41,9 @@ impl<'m> Migration<'m> {
     ) -> Result<bool, TableError> {
         let Some(limit) = self.fence_limit(copying) else {
             self.fence(copying, FencePurpose::Move).await?;
-            return self.last_round(streams, copying).await.map(|()| true);
+            self.last_round(streams, copying).await?;
+            copying.write_deferred(self.source).await?;
+            return self.await_quorum(copying.target.groups(self.admin)).await.map(|()| true);
         };
         let until = Instant::now() + limit;
         let (mut fence, mut copied) = (None, Ok(()));
@@ -55,6 +58,13 @@ impl<'m> Migration<'m> {
                 // The streams do not return this round's rows again, so it must finish.
                 round.await
             };
+        }
+        if fence.is_some() && copied.is_ok() {
+            copied = copying.write_deferred(self.source).await;
+            let quorum = timeout_at(until, self.await_quorum(copying.target.groups(self.admin)));
+            if copied.is_ok() && !matches!(quorum.await, Ok(Ok(()))) {
+                fence = None;
+            }
         }
         if fence.is_none() {
             tracing::warn!(
