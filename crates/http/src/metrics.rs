@@ -50,7 +50,7 @@ impl HttpStats {
     }
 }
 
-/// All metrics as text, without those of tables that the caller may not read. O(tables × shards).
+/// All metrics as text. Omits tables that the caller may not read. O(tables × shards).
 pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats, rights: TableRights<'_>) -> String {
     let mut text = Exposition::default();
     write_node_metrics(node, &mut text);

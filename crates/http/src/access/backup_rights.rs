@@ -1,6 +1,6 @@
 //! Applies a caller's table rights to backups and their jobs.
 //!
-//! Invariant: a restore reads only tables that its caller may read, and changes only those that the caller may write.
+//! Invariant: a restore reads only tables that its caller may read, and changes only tables that it may write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Limits responses that cover many tables to those that the caller may read.
+//! Removes the tables that the caller may not read from a response.
 //!
 //! Invariant: free text, such as a log line, may quote any table, so it requires the right to read all of them.
 
