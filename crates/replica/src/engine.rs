@@ -12,6 +12,7 @@ mod installing;
 mod large_appends;
 mod leader_time;
 mod links;
+mod loading;
 mod membership;
 mod outdated;
 mod peer_activity;
@@ -46,10 +47,11 @@ use crate::members::{self, MemberChange};
 use crate::proposals::Answer;
 use crate::reads::Reads;
 use crate::shared::Shared;
-use crate::snapshots::{Done, Job, ReceivedSnapshot, SnapshotReceiver};
+use crate::snapshots::{Done, Job};
 use crate::state_machine::StateMachine;
 use crate::survivors::{LogSummary, Survivors};
 use crate::timing::Timing;
+use crate::transfer::{ReceivedSnapshot, SnapshotReceiver};
 use crate::wire::{Frame, encode_message};
 use crate::write_hold::SnapshotRequest;
 use announcing::Announcement;
@@ -394,7 +396,7 @@ impl Engine {
         loop {
             self.send_proposals();
             let has_more = self.propose();
-            self.announce(has_more);
+            self.announcement.send_if_due(has_more, &mut self.member, &self.context.shared.store);
             self.ask();
             self.process_all_ready(runner)?;
             self.send_delayed();
@@ -466,7 +468,7 @@ impl Engine {
         }
         self.context.shared.lease.set_committed(self.member.committed());
         self.send(messages);
-        self.plan_announcement(&committed);
+        self.announcement.plan(&committed, &self.member, &self.context.shared.store);
         self.unapplied.extend(committed);
         for (index, question) in reads {
             let Some(asked_ms) = self.reads.answered(&question, index) else { continue };

@@ -59,3 +59,21 @@ impl GroupError {
         matches!(self, Self::Disc(cause) if cause.is_full())
     }
 }
+
+/// The reason why a snapshot transfer failed, as its sender sees it.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransferError {
+    /// The sender cannot read the files of its snapshot.
+    #[error(transparent)]
+    Unreadable(StoreError),
+    /// The sender cannot encode a part.
+    #[error(transparent)]
+    Encoding(StoreError),
+    /// A part or its reply did not arrive.
+    #[error("{0}")]
+    Link(String),
+    /// The receiver rejected a part.
+    #[error("{0}")]
+    Rejected(String),
+}

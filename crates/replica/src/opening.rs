@@ -20,8 +20,8 @@ use crate::log::MemoryLog;
 use crate::member::Member;
 use crate::raft_replica::{RaftReplica, Running};
 use crate::shared::Shared;
-use crate::snapshots::SnapshotReceiver;
 use crate::timing::Timing;
+use crate::transfer::SnapshotReceiver;
 
 /// A member that is open but not yet started.
 pub struct Opening {

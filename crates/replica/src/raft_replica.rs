@@ -28,8 +28,8 @@ use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
 use crate::shared::Shared;
-use crate::snapshots::SnapshotReceiver;
 use crate::survivors::{LogSummary, Survivors};
+use crate::transfer::SnapshotReceiver;
 use crate::wire::decode_frame;
 
 /// How often `idle` checks for pending proposals.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_links::{Class, NodeId};
-use mnemon_replica::{Member, Placed, RaftReplica, Status};
+use mnemon_replica::{Member, Placed, RaftReplica, Status, TransferError};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -187,14 +187,16 @@ impl mnemon_replica::Links for GroupLinks {
         })
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
-        let node = self.numbers.node_of(to).ok_or("the receiving node's address is unknown")?;
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+        let node = self.numbers.node_of(to);
+        let node =
+            node.ok_or_else(|| TransferError::Link("the receiving node's address is unknown".to_owned()))?;
         let request = encode(&Request::Part { group: self.group, part });
         let reply = self.peers.block_on(self.peers.links().call(node, request, PART_WITHIN));
-        match decode::<Reply>(&reply.map_err(|cause| cause.to_string())?) {
+        match decode::<Reply>(&reply.map_err(|cause| TransferError::Link(cause.to_string()))?) {
             Some(Reply::Taken) => Ok(()),
-            Some(Reply::Refused(cause)) => Err(cause),
-            _ => Err("unexpected reply from the receiving node".to_owned()),
+            Some(Reply::Refused(cause)) => Err(TransferError::Rejected(cause)),
+            _ => Err(TransferError::Rejected("unexpected reply from the receiving node".to_owned())),
         }
     }
 

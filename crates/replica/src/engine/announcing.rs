@@ -4,9 +4,10 @@
 //! waiting, the leader therefore briefly waits for another proposal, which halves the message count for
 //! sequential commits. Reads are not delayed, because a ReadIndex reply also carries the commit index.
 
+use mnemon_store::Store;
 use raft::eraftpb::{Entry, EntryType};
 
-use super::Engine;
+use crate::member::Member;
 
 /// How long the leader waits for another entry before it sends the commit index in a separate message.
 pub(super) const LINGER_MS: u64 = 2;
@@ -20,30 +21,30 @@ pub(super) struct Announcement {
     pub(super) due_ms: Option<u64>,
 }
 
-impl Engine {
+impl Announcement {
     /// Schedules the announcement of newly committed entries.
-    pub(super) fn plan_announcement(&mut self, committed: &[Entry]) {
-        if committed.is_empty() || !self.member.is_leader() {
+    pub(super) fn plan(&mut self, committed: &[Entry], member: &Member, store: &Store) {
+        if committed.is_empty() || !member.is_leader() {
             return;
         }
         let is_own = |entry: &Entry| {
-            entry.index > self.announcement.awaited
+            entry.index > self.awaited
                 && entry.get_entry_type() == EntryType::EntryNormal
                 && !entry.data.is_empty()
         };
-        let due_ms = if committed.iter().all(is_own) { self.now_ms() + LINGER_MS } else { 0 };
-        self.announcement.due_ms = Some(self.announcement.due_ms.map_or(due_ms, |known| known.min(due_ms)));
+        let due_ms = if committed.iter().all(is_own) { store.monotonic_ms() + LINGER_MS } else { 0 };
+        self.due_ms = Some(self.due_ms.map_or(due_ms, |known| known.min(due_ms)));
     }
 
     /// Sends the commit index if due. `has_more` means that another entry is sent now or soon and carries the
     /// index.
-    pub(super) fn announce(&mut self, has_more: bool) {
-        let Some(due_ms) = self.announcement.due_ms else { return };
+    pub(super) fn send_if_due(&mut self, has_more: bool, member: &mut Member, store: &Store) {
+        let Some(due_ms) = self.due_ms else { return };
         if has_more {
-            self.announcement.due_ms = None;
-        } else if self.now_ms() >= due_ms {
-            self.announcement.due_ms = None;
-            self.member.announce_committed();
+            self.due_ms = None;
+        } else if store.monotonic_ms() >= due_ms {
+            self.due_ms = None;
+            member.announce_committed();
         }
     }
 }

@@ -11,7 +11,7 @@ use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
 use crate::directory::UnpublishedSnapshot;
 use crate::error::GroupError;
 use crate::member::Work;
-use crate::snapshots::ReceivedSnapshot;
+use crate::transfer::ReceivedSnapshot;
 
 /// A snapshot that the Raft library has accepted, but that is not published yet.
 pub(super) struct Installing {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use crate::error::TransferError;
 use crate::members::Member;
 
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
@@ -36,7 +37,7 @@ pub trait Links: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason for the failure. The whole snapshot is then sent again.
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String>;
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError>;
 
     /// Whether the member applies all entries committed before this call within the timeout.
     fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>>;

@@ -19,6 +19,7 @@ use tokio::sync::oneshot::Receiver as Awaited;
 use super::{ELECTION_TICKS, TICK_MS};
 use crate::directory::{GroupDirectory, Membership};
 use crate::engine::{Engine, Input, Links};
+use crate::error::TransferError;
 use crate::members::Member;
 use crate::opening::Setup;
 use crate::proposals::Answer;
@@ -56,9 +57,10 @@ impl Links for TestLinks {
         }
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
-        let receiver = self.present.lock().get(&to).cloned().ok_or("it is not there")?;
-        receiver.receive_part(self.from, &part).map_err(|cause| cause.to_string())
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+        let receiver = self.present.lock().get(&to).cloned();
+        let receiver = receiver.ok_or_else(|| TransferError::Link("it is not there".to_owned()))?;
+        receiver.receive_part(self.from, &part).map_err(|cause| TransferError::Rejected(cause.to_string()))
     }
 
     fn has_caught_up(&self, _member: u64, _within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {

@@ -8,7 +8,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use mnemon_disc::testing::FaultyDisc;
-use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing};
+use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing, TransferError};
 use mnemon_store::{Clock, Replica, Store, StoreConfig, SystemClock};
 use mnemon_table::Catalog;
 use mnemon_testkit::TableState;
@@ -54,11 +54,11 @@ impl Links for TestLinks {
         }
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
-        let member = self.reach(to).ok_or("it is cut off")?;
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+        let member = self.reach(to).ok_or_else(|| TransferError::Link("it is cut off".to_owned()))?;
         self.network.snapshot_senders.lock().insert(std::thread::current().id());
         drop(self.network.snapshot_gate.lock());
-        member.receive_part(self.from, &part).map_err(|cause| cause.to_string())
+        member.receive_part(self.from, &part).map_err(|cause| TransferError::Rejected(cause.to_string()))
     }
 
     fn has_caught_up(&self, _member: u64, _within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
