@@ -136,7 +136,7 @@ pub(crate) struct Settings {
     #[arg(long, env = "MNEMON_DEFAULT_DURABILITY", value_name = "WHEN", default_value = "commit", value_parser = durability)]
     pub(crate) default_durability: Durability,
 
-    /// Log size that triggers a checkpoint, which rewrites changed tables and frees the older log; units are
+    /// Smallest log size that triggers a checkpoint, which rewrites changed tables and frees the older log; units are
     /// k, kb, m, mb, g and gb.
     #[arg(long, env = "MNEMON_CHECKPOINT_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = nonzero_bytes)]
     pub(crate) checkpoint_bytes: u64,

@@ -19,6 +19,7 @@
 mod batch;
 mod committer;
 mod config;
+mod entry_reader;
 mod frame;
 mod opening;
 mod preparer;
@@ -41,6 +42,7 @@ use std::time::Duration;
 
 pub use committer::Committer;
 pub use config::LogConfig;
+pub use entry_reader::{EntryReader, Location};
 pub use frame::StreamId;
 pub use opening::{Found, LogEnvironment, Opened, Torn, open};
 pub(crate) use opening::{

@@ -12,7 +12,7 @@ use crate::directory_report::node_of;
 use crate::disc::Disc;
 use crate::error::DiscError;
 use crate::identity::NodeId;
-use crate::log::{Record, read_log_prefix};
+use crate::log::{EntryReader, Record, read_log_prefix};
 use crate::manifest::{CheckpointRef, Manifest, generations};
 
 /// A data directory opened for salvage.
@@ -126,6 +126,12 @@ impl Salvage {
             }
         }
         Ok(found)
+    }
+
+    /// Returns a reader for the entries that [`Salvage::read_log`] has found.
+    #[must_use]
+    pub fn entry_reader(&self) -> EntryReader {
+        EntryReader::new(self.disc.clone(), self.node)
     }
 
     /// Passes the log records that are not in the checkpoints to `each`, stopping at the first damage and

@@ -113,8 +113,9 @@ impl NodeBuilder {
         self
     }
 
-    /// Log size in bytes that triggers a checkpoint of the changed tables, which frees the log before it. A
-    /// larger value means fewer checkpoints but slower crash recovery. Must not be zero. Default: 64 MiB.
+    /// The smallest log size in bytes that triggers a checkpoint of the changed tables, which frees the log before it.
+    /// The log of large tables grows to two thirds of their size, unless disk space is short. Must not be zero.
+    /// Default: 64 MiB.
     #[must_use]
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Self {
         self.checkpoint_bytes = bytes;

@@ -15,11 +15,13 @@ use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::volume;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig, random_uuid};
 use mnemon_platform::lock_blocking;
-use mnemon_store::{Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
+use mnemon_store::{
+    Backlog, CheckpointSchedule, Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId,
+};
 use mnemon_table::schema::Storage;
 use mnemon_table::{Catalog, DATABASES, DefaultStorage, StorageController, TableError};
 use parking_lot::Mutex;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::error::NodeError;
 use crate::loading::LoadHandle;
@@ -29,8 +31,6 @@ use statistics::History;
 
 /// How often the log size is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// On a full disk, a checkpoint is attempted after this many log size checks, even if no row was deleted.
-const CHECKS_PER_RETRY: u64 = 10;
 /// Disk space that is reserved so that a checkpoint can still run on a full disk and free more space.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// How long startup waits for the log's first segments before it writes to the log.
@@ -39,7 +39,7 @@ const SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size settings of the disk subsystem.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiscBytes {
-    /// Log size that triggers a checkpoint.
+    /// The smallest log size that triggers a checkpoint.
     pub(crate) checkpoint: u64,
     /// Memory for disk-only tables: the block cache plus unflushed changes.
     pub(crate) cache: u64,
@@ -64,10 +64,12 @@ pub(crate) struct Disc {
     directory: Mutex<DataDirectory>,
     log: Log,
     workers: Mutex<Option<Workers>>,
-    /// Log size that triggers a checkpoint.
-    checkpoint_bytes: u64,
-    /// Bytes of log that the last checkpoint could not free.
-    held_bytes: AtomicU64,
+    schedule: Mutex<CheckpointSchedule>,
+    opened_at: Instant,
+    /// Bytes of log that were found at startup.
+    replayed_bytes: u64,
+    /// The value of [`Disc::logged_bytes`] when the last successful checkpoint began.
+    saved_bytes: AtomicU64,
     rows: RowsWork,
     /// Taken when loading starts.
     loading: Mutex<Option<Loading>>,
@@ -154,8 +156,10 @@ impl Disc {
             directory,
             log,
             workers,
-            checkpoint_bytes: bytes.checkpoint,
-            held_bytes: AtomicU64::new(0),
+            schedule: Mutex::new(CheckpointSchedule::new(bytes.checkpoint)),
+            opened_at: Instant::now(),
+            replayed_bytes: found.bytes,
+            saved_bytes: AtomicU64::new(0),
             rows,
             loading,
             loads,
@@ -237,30 +241,17 @@ impl Disc {
         lock_blocking(&self.workers).as_ref().ok_or(DiscError::Closed)?.take_preparer()
     }
 
-    /// Writes a checkpoint whenever the log reaches its threshold. On a full disk, also tries periodically
-    /// and after deletions, because a checkpoint may free space. Never returns.
+    /// Writes a checkpoint whenever one is due. Never returns.
     pub(crate) async fn checkpoints(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The deletion counter at the previous check, if the disk was full then.
-        let mut deleted_before = None;
-        for look in 1_u64.. {
+        loop {
             ticks.tick().await;
-            if look.is_multiple_of(CHECKS_PER_RETRY) {
-                // Force another attempt: the previous checkpoint may have failed only because the log was
-                // reserving a segment at that moment.
-                deleted_before = None;
-            }
-            if !self.is_loaded() {
-                continue;
-            }
-            let status = self.log.status();
-            let deleted = status.no_space.is_some().then(|| self.catalog.local_store().deletions());
-            let may_free = deleted.is_some() && deleted != deleted_before;
-            deleted_before = deleted;
-            let is_due = may_free || status.bytes >= self.checkpoint_due();
             // A table that is changing its storage holds the directory lock for a long time.
-            let lacks_reserve = self.directory.try_lock().is_some_and(|directory| directory.lacks_reserve());
+            let (is_due, lacks_reserve) = match self.directory.try_lock().filter(|_| self.is_loaded()) {
+                Some(directory) => (self.is_checkpoint_due(&directory), directory.lacks_reserve()),
+                None => continue,
+            };
             if !is_due && !lacks_reserve {
                 continue;
             }
@@ -272,9 +263,23 @@ impl Disc {
         }
     }
 
-    /// The log size at which the next checkpoint is due.
-    fn checkpoint_due(&self) -> u64 {
-        self.checkpoint_bytes.saturating_add(self.held_bytes.load(Ordering::Relaxed))
+    fn is_checkpoint_due(&self, directory: &DataDirectory) -> bool {
+        let backlog = Backlog {
+            log_bytes: self.logged_bytes() - self.saved_bytes.load(Ordering::Relaxed),
+            is_log_full: self.log.status().no_space.is_some(),
+            is_wanted: false,
+        };
+        self.schedule.lock().is_due(self.catalog.local_store(), directory, backlog, self.uptime_ms())
+    }
+
+    /// The bytes that the log has held since startup, including those that are purged.
+    fn logged_bytes(&self) -> u64 {
+        self.replayed_bytes + self.log.statistics().bytes
+    }
+
+    /// The schedule's time. Unlike [`Disc::now_us`], it follows the runtime's clock, which may be simulated.
+    fn uptime_ms(&self) -> u64 {
+        u64::try_from(self.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn now_us(&self) -> u64 {
@@ -283,12 +288,11 @@ impl Disc {
 
     fn checkpoint(&self) {
         let mut directory = lock_blocking(&self.directory);
-        let began_us = self.now_us();
+        let (began_us, logged_bytes) = (self.now_us(), self.logged_bytes());
         match self.catalog.local_store().checkpoint(&mut directory) {
             Ok(report) => {
-                // Log retained for a damaged table does not count towards the next checkpoint.
-                let held = if report.holds_log { self.log.status().bytes } else { 0 };
-                self.held_bytes.store(held, Ordering::Relaxed);
+                self.saved_bytes.store(logged_bytes, Ordering::Relaxed);
+                self.schedule.lock().record_success(&directory, self.uptime_ms());
                 self.record_checkpoint(began_us, Some(report));
                 tracing::info!(
                     tables = report.tables,
@@ -305,6 +309,7 @@ impl Disc {
             // A table rewrite ends with its own checkpoint.
             Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
+                self.schedule.lock().record_failure(&directory, self.uptime_ms());
                 self.record_checkpoint(began_us, None);
                 tracing::error!(%cause, "no checkpoint could be written; the log keeps growing");
             }

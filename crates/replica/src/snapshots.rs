@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use mnemon_disc::{CheckpointRef, Disc, NodeId};
-use mnemon_store::{GroupSnapshot, SnapshotForm, Store, StoreError};
+use mnemon_store::{GroupSnapshot, Store, StoreError};
 
 use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::engine::Links;
@@ -59,18 +59,9 @@ pub(crate) struct Writing {
 
 impl Writing {
     pub(crate) fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
-        let write = |form| {
-            let files = Staging::new(&self.place, "local");
-            let disc: Arc<dyn Disc> = files.clone();
-            Ok((store.write_snapshot(&self.tables, &self.known, &disc, self.place.1, form)?, files))
-        };
-        let (checkpoints, files) = match write(SnapshotForm::Complete) {
-            Err(StoreError::DiscFull(cause)) => {
-                tracing::warn!(cause, "a snapshot does not fit on the disk; saving only the changes");
-                write(SnapshotForm::Patches)?
-            }
-            written => written?,
-        };
+        let files = Staging::new(&self.place, "local");
+        let disc: Arc<dyn Disc> = files.clone();
+        let checkpoints = store.write_snapshot(&self.tables, &self.known, &disc, self.place.1)?;
         Ok(UnpublishedSnapshot { snapshot: self.snapshot, checkpoints, files })
     }
 }

@@ -6,6 +6,8 @@
 //! also contain later commits; replay skips them by comparing clocks.
 
 pub(crate) mod patch;
+pub(crate) mod plan;
+pub(crate) mod schedule;
 pub(crate) mod writing;
 
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_disc::checkpoint::MAX_META_BYTES;
-use mnemon_disc::{DataDirectory, DiscError, StreamId};
+use mnemon_disc::{CheckpointRef, DataDirectory, DiscError, StreamId};
 use serde::{Deserialize, Serialize};
 
 use crate::copy::{TableOptions, TableReplica};
@@ -29,6 +31,7 @@ use crate::snapshot::Snapshot;
 use crate::storage::StorageChange;
 use crate::store::Store;
 use patch::TableFiles;
+use plan::{Plan, UnsavedTable};
 use writing::Writer;
 
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
@@ -161,6 +164,10 @@ pub struct CheckpointReport {
 }
 
 impl CheckpointReport {
+    fn of(file: CheckpointRef) -> Self {
+        Self { tables: 1, rows: file.entries, bytes: file.bytes, holds_log: false }
+    }
+
     fn add(&mut self, more: Self) {
         self.tables += more.tables;
         self.rows += more.rows;
@@ -174,8 +181,9 @@ impl Store {
     /// tables and tables with no commits since their last checkpoint. Blocks the caller on disk I/O, but does
     /// not block writers.
     ///
-    /// If the disk is full, a table that does not fit is saved as a patch. If that does not fit either, the table is
-    /// skipped, and retried after the others have freed space.
+    /// A table that does not fit on the disk is saved as a patch. If that does not fit either, the table is skipped,
+    /// and retried after the others have freed space. [`CheckpointSchedule`](crate::CheckpointSchedule) decides when
+    /// to call this.
     ///
     /// # Errors
     /// `Disc`, `SnapshotExpired`, `Loading` while a table is being loaded, or `WriteLocked` while one is
@@ -238,8 +246,8 @@ impl Store {
         let mut log_from = journal.log.next();
         let snapshot = self.snapshot(SNAPSHOT_TTL_MS);
         let mut report = CheckpointReport::default();
-        let (mut refs, mut skipped_tables) = (Vec::new(), Vec::new());
-        let copies = self.copies();
+        let (mut refs, mut unsaved, mut skipped_tables) = (Vec::new(), Vec::new(), Vec::new());
+        let (copies, disc) = (self.copies(), directory.disc().clone());
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
             if copy.is_disc_only() && damage.is_none() {
@@ -250,10 +258,7 @@ impl Store {
                         report.tables += usize::from(flushed.rows > 0);
                         report.rows += flushed.rows;
                     }
-                    Err(StoreError::DiscFull(_)) if change.is_none() => {
-                        log_from = log_from.min(directory.manifest().log_from);
-                        skipped_tables.push(copy.id());
-                    }
+                    Err(StoreError::DiscFull(_)) if change.is_none() => skipped_tables.push(copy.id()),
                     Err(cause) => return Err(cause),
                 }
                 continue;
@@ -267,46 +272,32 @@ impl Store {
                 match &damage.carried {
                     Some(entries) => self.copy_log_entries(journal, entries)?,
                     None if is_whole => {}
-                    None => {
-                        log_from = log_from.min(directory.manifest().log_from);
-                        report.holds_log = true;
-                    }
+                    None => report.holds_log = true,
                 }
                 continue;
             }
-            let is_final = |known: &TableFiles| !known.can_be_merged(copy.len(), &**directory.disc());
-            let current = known.filter(|known| known.clock() >= last_logged);
-            if let Some(known) = current.filter(is_final) {
-                refs.push(known);
+            // A table that has never been written needs no file.
+            let is_current = known.map_or(0, |known| known.clock()) >= last_logged;
+            if is_current && !known.is_some_and(|known| known.can_be_merged(copy.len(), &*disc)) {
+                refs.extend(known);
                 continue;
             }
-            if last_logged == 0 && known.is_none() {
-                // The table has never been written.
-                continue;
+            let writer =
+                Writer { store: self, copy, snapshot: &snapshot, disc: &disc, node: directory.node() };
+            let meta = self.file_meta(copy, snapshot.clock())?;
+            unsaved.push(UnsavedTable { writer, known, is_current, meta });
+        }
+        for (table, files) in unsaved.iter().zip(save_tables(directory, &unsaved, change, job)?) {
+            refs.extend(files.or(table.known));
+            match files.map(|files| files.newest()) {
+                None => skipped_tables.push(table.writer.copy.id()),
+                Some(file) if table.known.is_some_and(|known| table.is_current && known.newest() == file) => {
+                }
+                Some(file) => report.add(CheckpointReport::of(file)),
             }
-            let is_changed = change.is_some_and(|change| change.table == copy.id());
-            job.enter("writing to disc", if is_changed { copy.len() as u64 } else { 0 });
-            let written = match self.save_rows(directory, copy, &snapshot, job) {
-                // Merging a patch is optional.
-                Err(StoreError::DiscFull(_)) if current.is_some() => {
-                    refs.extend(current);
-                    continue;
-                }
-                // Tables that have swapped their rows must be written together or not at all.
-                Err(StoreError::DiscFull(_))
-                    if change.is_none() && copy.swapped() <= known.map_or(0, |known| known.clock()) =>
-                {
-                    refs.extend(known);
-                    log_from = log_from.min(directory.manifest().log_from);
-                    skipped_tables.push(copy.id());
-                    continue;
-                }
-                written => written?,
-            };
-            report.tables += 1;
-            report.rows += written.newest().entries;
-            report.bytes += written.newest().bytes;
-            refs.push(written);
+        }
+        if report.holds_log || !skipped_tables.is_empty() {
+            log_from = log_from.min(directory.manifest().log_from);
         }
         journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         let image = self.image(&snapshot, change);
@@ -344,28 +335,6 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the table's rows, or a patch if they do not fit.
-    fn save_rows(
-        &self,
-        directory: &mut DataDirectory,
-        copy: &TableReplica,
-        snapshot: &Snapshot,
-        job: &SchemaJob,
-    ) -> Result<TableFiles, StoreError> {
-        // Store the table's definition in its file too, so that repair can identify it without a manifest.
-        let meta = self.image_of(copy, snapshot.clock()).encode()?;
-        let meta = if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() };
-        let known = TableFiles::find(&directory.manifest().checkpoints, copy.id());
-        let disc = directory.disc().clone();
-        let writer = Writer { store: self, copy, snapshot, disc: &disc, node: directory.node() };
-        match (with_reserve(directory, |_| writer.write(meta.clone(), job)), known) {
-            (Err(full @ StoreError::DiscFull(_)), Some(known)) => {
-                patch::write(&writer, known, meta)?.ok_or(full)
-            }
-            (written, _) => written,
-        }
-    }
-
     /// Deletes the on-disk trees that `image` does not list. Deletes nothing while a disk-only table is
     /// damaged, because its rows may be in an unlisted tree.
     pub(crate) fn remove_unlisted_trees(&self, image: &StoreImage) -> Result<(), StoreError> {
@@ -395,10 +364,47 @@ impl Store {
         StoreImage { clock: snapshot.clock(), time_ms: self.now_ms(), tables }
     }
 
-    /// Returns a table list that contains only `copy`.
-    fn image_of(&self, copy: &TableReplica, clock: u64) -> StoreImage {
-        StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }
+    /// Encodes a table list that contains only `copy`, so that repair can identify its file without a manifest.
+    fn file_meta(&self, copy: &TableReplica, clock: u64) -> Result<Vec<u8>, StoreError> {
+        let meta =
+            StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }.encode()?;
+        Ok(if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() })
     }
+}
+
+/// Writes the tables and returns their files, or `None` for a table that is skipped for lack of space.
+fn save_tables(
+    directory: &mut DataDirectory,
+    tables: &[UnsavedTable<'_>],
+    change: Option<&StorageChange>,
+    job: &SchemaJob,
+) -> Result<Vec<Option<TableFiles>>, StoreError> {
+    let mut plan = Plan::new(tables, directory.disc(), job)?;
+    if !plan.fits() && directory.use_reserve() {
+        plan = Plan::new(tables, directory.disc(), job)?;
+    }
+    // Tables that have swapped their rows must be written together or not at all.
+    let may_skip = |table: &UnsavedTable<'_>| {
+        change.is_none() && table.writer.copy.swapped() <= table.known.map_or(0, |known| known.clock())
+    };
+    if tables.iter().enumerate().any(|(position, table)| !plan.includes(position) && !may_skip(table)) {
+        return Err(plan.lack_of_space());
+    }
+    let mut saved = Vec::new();
+    for (position, table) in tables.iter().enumerate() {
+        let copy = table.writer.copy;
+        let is_changed = change.is_some_and(|change| change.table == copy.id());
+        job.enter("writing to disc", if is_changed { copy.len() as u64 } else { 0 });
+        match with_reserve(directory, |_| plan.write(position, table, job)) {
+            Ok(files) => saved.push(Some(files)),
+            Err(StoreError::DiscFull(_)) if may_skip(table) => saved.push(None),
+            Err(cause) => {
+                directory.discard(&Vec::from_iter(saved.into_iter().flatten().flat_map(TableFiles::files)));
+                return Err(cause);
+            }
+        }
+    }
+    Ok(saved)
 }
 
 /// Publishes the files of a checkpoint, or deletes them if the disk is too full for that.

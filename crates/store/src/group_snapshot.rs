@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 
 use crate::checkpoint::StoreImage;
-use crate::checkpoint::patch::{self, TableFiles};
+use crate::checkpoint::patch::TableFiles;
+use crate::checkpoint::plan::{Plan, UnsavedTable};
 use crate::checkpoint::writing::Writer;
 use crate::commit::{Applied, Commit, TableOp};
 use crate::copy::TableReplica;
@@ -26,15 +27,6 @@ use crate::store::Store;
 
 /// How long a snapshot may take to be written, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
-
-/// How a snapshot saves the tables that have changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotForm {
-    /// Each is written in full.
-    Complete,
-    /// Each keeps its previous file, and only the changes are written. This needs less disk space.
-    Patches,
-}
 
 /// The tables of a group at one moment.
 pub struct GroupSnapshot {
@@ -98,34 +90,42 @@ impl Store {
     }
 
     /// Writes the tables that have changed since `known` was written, and returns the checkpoints of all
-    /// tables. Blocks the caller on disk I/O, but does not block the group.
+    /// tables. A table that does not fit on the disk is saved as a patch. Blocks the caller on disk I/O, but does
+    /// not block the group.
     ///
     /// # Errors
-    /// `Disc`, `DiscFull`, `SnapshotExpired`.
+    /// `Disc`, `DiscFull`, `SnapshotExpired`. No new file remains.
     pub fn write_snapshot(
         &self,
         image: &GroupSnapshot,
         known: &[CheckpointRef],
         disc: &Arc<dyn Disc>,
         node: NodeId,
-        form: SnapshotForm,
     ) -> Result<Vec<CheckpointRef>, StoreError> {
-        let mut refs = Vec::new();
+        let (mut saved, mut unsaved) = (Vec::new(), Vec::new());
         for copy in image.copies.iter().filter(|copy| !copy.is_disc_only()) {
             let writer = Writer { store: self, copy, snapshot: &image.snapshot, disc, node };
             let known = TableFiles::find(known, copy.id());
             let current = known.filter(|known| known.clock() >= copy.last_logged.load(Ordering::SeqCst));
-            let saved = match (form, current, known) {
-                (SnapshotForm::Complete, Some(files), _) if !files.can_be_merged(copy.len(), &**disc) => {
-                    files
-                }
-                (SnapshotForm::Patches, Some(files), _) => files,
-                (SnapshotForm::Patches, None, Some(known)) => write_smallest(&writer, known)?,
-                _ => writer.write(Vec::new(), &SchemaJob::default())?,
-            };
-            refs.extend(saved.files());
+            match current.filter(|files| !files.can_be_merged(copy.len(), &**disc)) {
+                Some(files) => saved.push(files),
+                None => unsaved.push(UnsavedTable {
+                    writer,
+                    known,
+                    is_current: current.is_some(),
+                    meta: Vec::new(),
+                }),
+            }
         }
-        Ok(refs)
+        let plan = Plan::new(&unsaved, disc, &SchemaJob::default())?;
+        saved.extend(match write_all(&plan, &unsaved) {
+            Err(StoreError::DiscFull(_)) if plan.fits() => {
+                write_all(&Plan::smallest(&unsaved, disc, &SchemaJob::default())?, &unsaved)?
+            }
+            written => written?,
+        });
+        saved.sort_by_key(TableFiles::table);
+        Ok(saved.into_iter().flat_map(TableFiles::files).collect())
     }
 
     /// Replaces all tables with the tables of a snapshot whose rows are in the directory. Tables that remain
@@ -186,15 +186,21 @@ impl Store {
     }
 }
 
-/// Writes a patch or a complete file, and tries the other if the first choice is impossible.
-fn write_smallest(writer: &Writer<'_>, known: TableFiles) -> Result<TableFiles, StoreError> {
-    let complete = || writer.write(Vec::new(), &SchemaJob::default());
-    // After a clear, the remaining rows are smaller than the removed keys.
-    if 2 * writer.copy.len() as u64 > known.complete.entries {
-        return patch::write(writer, known, Vec::new())?.map_or_else(complete, Ok);
+/// Writes all tables or none.
+fn write_all(plan: &Plan, tables: &[UnsavedTable<'_>]) -> Result<Vec<TableFiles>, StoreError> {
+    if !plan.fits() {
+        return Err(plan.lack_of_space());
     }
-    match complete() {
-        Err(full @ StoreError::DiscFull(_)) => patch::write(writer, known, Vec::new())?.ok_or(full),
-        written => written,
+    let mut saved = Vec::new();
+    let written = tables.iter().enumerate().try_for_each(|(position, table)| {
+        plan.write(position, table, &SchemaJob::default()).map(|files| saved.push(files))
+    });
+    for (table, files) in tables.iter().zip(&saved).filter(|_| written.is_err()) {
+        let name = files.newest().file();
+        if table.known.iter().flat_map(|known| known.files()).all(|known| known.file() != name) {
+            // A file that remains is removed with the next manifest.
+            let _ = table.writer.disc.remove(&name);
+        }
     }
+    written.map(|()| saved)
 }

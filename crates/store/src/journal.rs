@@ -35,8 +35,6 @@ pub(crate) struct Journal {
     awaited: AtomicU64,
     /// Like `awaited`, for the entries that must only be written to the operating system.
     awaited_write: AtomicU64,
-    /// Counts deleting commits and schema changes.
-    deletions: AtomicU64,
 }
 
 /// An encoded entry with reserved log space.
@@ -47,7 +45,6 @@ pub(crate) struct PendingEntry<'j> {
     reservation: Reservation<'j>,
     bytes: Vec<u8>,
     durability: Durability,
-    purpose: Purpose,
 }
 
 /// The position and the durability of a commit's entry, if it has one.
@@ -77,12 +74,7 @@ impl WriteMark {
 
 impl Journal {
     pub(crate) fn new(log: Log) -> Self {
-        Self {
-            log,
-            awaited: AtomicU64::new(0),
-            awaited_write: AtomicU64::new(0),
-            deletions: AtomicU64::new(0),
-        }
+        Self { log, awaited: AtomicU64::new(0), awaited_write: AtomicU64::new(0) }
     }
 
     /// The wait that must precede the acknowledgement of an entry.
@@ -161,12 +153,7 @@ impl Journal {
             DiscError::Busy { .. } => StoreError::DiscBusy(cause.to_string()),
             cause => failed(cause),
         })?;
-        Ok(PendingEntry { journal: self, copies, reservation, bytes, durability, purpose })
-    }
-
-    /// Records that a later checkpoint may free disk space.
-    pub(crate) fn count_deletion(&self) {
-        self.deletions.fetch_add(1, Ordering::SeqCst);
+        Ok(PendingEntry { journal: self, copies, reservation, bytes, durability })
     }
 
     /// Returns the sync to await for all entries so far that require one, or `None` if they are all durable.
@@ -198,13 +185,6 @@ impl Store {
     pub fn sync_log(&self, within: Duration) -> Result<(), StoreError> {
         let Some(journal) = self.journal() else { return Ok(()) };
         journal.log.sync(within).map_err(|cause| StoreError::Disc(cause.to_string()))
-    }
-
-    /// Returns the number of explicit deletions and schema changes since the log was opened. After each of
-    /// them, a checkpoint may free disk space.
-    #[must_use]
-    pub fn deletions(&self) -> u64 {
-        self.journal().map_or(0, |journal| journal.deletions.load(Ordering::SeqCst))
     }
 
     /// The asynchronous version of [`Store::sync_log`].
@@ -239,10 +219,6 @@ impl PendingEntry<'_> {
         let durability = self.durability;
         let appended = journal.log.append(self.reservation, StreamId::LOCAL, &self.bytes, durability.into());
         let position = appended.map_err(failed)?;
-        if self.purpose != Purpose::Write && !self.copies.is_empty() {
-            // A checkpoint that starts now waits for the row locks, so it sees the rows as deleted.
-            journal.count_deletion();
-        }
         let awaited =
             if durability == Durability::Commit { &journal.awaited } else { &journal.awaited_write };
         awaited.fetch_max(position.next(), Ordering::SeqCst);

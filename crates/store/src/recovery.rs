@@ -11,10 +11,9 @@ mod swap;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_disc::log::{Content, Opened, Record};
+use mnemon_disc::log::{Content, Location, Opened, Record};
 use mnemon_disc::time::MonotonicClock;
 use mnemon_disc::{DataDirectory, DiscError, LogConfig, StreamId};
 
@@ -68,18 +67,20 @@ struct Replay {
     time: (u64, u64),
 }
 
-/// An entry that is to be applied to the rows of a table.
-#[derive(Clone)]
+/// An entry that is to be applied to the rows of a table. It stays on disk until then, because the log can be nearly as
+/// large as the tables.
+#[derive(Clone, Copy)]
 struct LoggedOp {
     /// The table that held the affected rows before the commit. A swap can move them to another table.
     home: TableId,
-    bytes: Arc<[u8]>,
+    clock: u64,
+    location: Location,
 }
 
 /// A commit read from the log.
 struct LoggedCommit<'r> {
     clock: u64,
-    bytes: &'r [u8],
+    location: Location,
     ops: Vec<TableOp<'r>>,
     /// Whether a checkpoint appended this entry again so that the earlier log could be purged.
     is_carried: bool,
@@ -97,7 +98,7 @@ impl Replay {
     /// Duplicates occur because checkpoints copy entries to the end of the log.
     fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
         let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
-        let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();
+        let clocks = || logged.iter().map(|logged| logged.clock).collect();
         !self.carried.entry(table).or_insert_with(clocks).insert(clock)
     }
 }
@@ -133,7 +134,7 @@ impl Store {
     /// Phase one of [`Store::recover`]. Afterwards all tables exist and can be exposed, and the log can be
     /// started and passed to [`Store::set_log`]. Tables with rows on disk return `Loading` until
     /// [`Loading::run`] has loaded them; the others are usable. Blocks to read the whole log, but reads no
-    /// checkpoint. Entries still to be applied are kept in memory.
+    /// checkpoint.
     ///
     /// # Errors
     /// Same as [`Store::recover`].
@@ -257,7 +258,8 @@ impl Store {
                 if clock > replay.time.0 {
                     replay.time = (clock, time_ms);
                 }
-                let logged = LoggedCommit { clock, bytes, ops, is_carried: record.stream == CARRIED_STREAM };
+                let is_carried = record.stream == CARRIED_STREAM;
+                let logged = LoggedCommit { clock, location: record.location, ops, is_carried };
                 self.queue_commit(&logged, replay);
                 Ok(())
             }
@@ -267,8 +269,7 @@ impl Store {
 
     /// Queues a commit for each of its tables that does not contain it yet.
     fn queue_commit(&self, commit: &LoggedCommit<'_>, replay: &mut Replay) {
-        let LoggedCommit { clock, bytes, .. } = *commit;
-        let mut shared: Option<Arc<[u8]>> = None;
+        let LoggedCommit { clock, location, .. } = *commit;
         let swaps = swap::pairs(&commit.ops);
         let named = commit.ops.iter().flat_map(|op| iter::once(op.table).chain(op.op.other_table()));
         let tables: BTreeSet<TableId> = named.collect();
@@ -291,8 +292,7 @@ impl Store {
                 replay.swapped.leave(table);
             }
             copy.last_logged.fetch_max(clock, Ordering::SeqCst);
-            let bytes = shared.get_or_insert_with(|| bytes.into()).clone();
-            replay.logged.entry(table).or_default().push(LoggedOp { home: table, bytes });
+            replay.logged.entry(table).or_default().push(LoggedOp { home: table, clock, location });
         }
         swaps.into_iter().for_each(|pair| replay.swap_rows(pair, &holding));
     }

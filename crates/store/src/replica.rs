@@ -20,7 +20,7 @@ use crate::event::TableId;
 use crate::eviction::Victims;
 use crate::guarded_change::GuardedChange;
 use crate::index_id::IndexId;
-use crate::journal::{Appended, Journal};
+use crate::journal::Appended;
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
 use crate::schema_job::SchemaJob;
@@ -337,7 +337,6 @@ impl Store {
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => {
                 self.install(change)?;
-                journal.into_iter().for_each(Journal::count_deletion);
                 Ok(((), logged.flatten()))
             }
             Err(refused) => {

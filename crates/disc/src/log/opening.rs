@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::committer::Committer;
 use super::config::LogConfig;
+use super::entry_reader::Location;
 use super::frame::FrameKind;
 use super::preparer::Preparer;
 use super::record::{Assembler, Content, Record};
@@ -282,12 +283,12 @@ impl SegmentReplay<'_> {
         let mut scan = Scan::new(&bytes, salt, first);
         let mut streams = Streams::new();
         loop {
-            let (offset, leads) = (scan.offset(), scan.expected() == first);
+            let offset = scan.offset();
             let Some(frame) = scan.next_frame() else { break };
             if frame.header.kind.pins() {
                 streams.insert(frame.header.stream, frame.header.sequence);
             }
-            let fed = self.assembler.feed(frame, leads);
+            let fed = self.assembler.feed(frame, Location::new(first, offset, &frame));
             let record = fed.map_err(|what| DiscError::corrupt(&name, offset as u64, what))?;
             self.found.closed = frame.header.kind == FrameKind::Close;
             let Some(record) = record else { continue };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::entry_reader::Location;
 use super::opening::load;
 use super::record::{Assembler, Record};
 use super::scan::Scan;
@@ -98,8 +99,8 @@ impl Reader {
                 Err(self.purged_or(DiscError::corrupt(&segment_name(first), offset, what)))
             };
         };
+        let fed = self.assembler.feed(frame, Location::new(image.first, image.offset, &frame));
         image.offset = scan.offset();
-        let fed = self.assembler.feed(frame, self.expected == image.first);
         self.expected = scan.expected();
         match fed {
             Ok(Some(record)) => Ok(Step::Record(record.into_owned())),

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::entry_reader::Location;
 use super::frame::{Frame, FrameKind, StreamId};
 
 /// An entry or mark read from the log.
@@ -13,6 +14,8 @@ pub struct Record<'a> {
     pub last: u64,
     /// The stream that the record belongs to.
     pub stream: StreamId,
+    /// Where an [`EntryReader`](super::EntryReader) finds the record.
+    pub location: Location,
     /// The record's content.
     pub content: Content<'a>,
 }
@@ -27,7 +30,13 @@ impl Record<'_> {
             Content::Purge { below } => Content::Purge { below },
             Content::Close => Content::Close,
         };
-        Record { sequence: self.sequence, last: self.last, stream: self.stream, content }
+        Record {
+            sequence: self.sequence,
+            last: self.last,
+            stream: self.stream,
+            location: self.location,
+            content,
+        }
     }
 }
 
@@ -64,16 +73,17 @@ pub(crate) struct Assembler {
 struct Partial {
     sequence: u64,
     stream: StreamId,
+    location: Location,
     bytes: Vec<u8>,
 }
 
 impl Assembler {
-    /// Consumes the next frame. `leads` is true for the first frame of a segment. Only such a frame may follow
-    /// an unfinished entry, because after a crash the log continues in a new segment.
+    /// Consumes the next frame. Only the first frame of a segment may follow an unfinished entry, because after a
+    /// crash the log continues in a new segment.
     pub(crate) fn feed<'a>(
         &mut self,
         frame: Frame<'a>,
-        leads: bool,
+        location: Location,
     ) -> Result<Option<Record<'a>>, &'static str> {
         let header = frame.header;
         let (sequence, stream) = (header.sequence, header.stream);
@@ -81,12 +91,12 @@ impl Assembler {
             return self.append_part(frame);
         }
         self.begun = true;
-        if self.partial.take().is_some() && !leads {
+        if self.partial.take().is_some() && !location.leads() {
             return Err("a split log entry is incomplete");
         }
         let content = match header.kind {
             FrameKind::First => {
-                self.partial = Some(Partial { sequence, stream, bytes: frame.payload.to_vec() });
+                self.partial = Some(Partial { sequence, stream, location, bytes: frame.payload.to_vec() });
                 return Ok(None);
             }
             FrameKind::Truncate => Content::Truncate { from: argument(frame.payload)? },
@@ -94,7 +104,7 @@ impl Assembler {
             FrameKind::Close => Content::Close,
             FrameKind::Whole | FrameKind::Middle | FrameKind::Last => Content::Entry(frame.payload.into()),
         };
-        Ok(Some(Record { sequence, last: sequence, stream, content }))
+        Ok(Some(Record { sequence, last: sequence, stream, location, content }))
     }
 
     fn append_part<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Record<'a>>, &'static str> {
@@ -109,9 +119,9 @@ impl Assembler {
         if frame.header.kind == FrameKind::Middle {
             return Ok(None);
         }
-        let (sequence, last) = (partial.sequence, frame.header.sequence);
+        let (sequence, last, location) = (partial.sequence, frame.header.sequence, partial.location);
         let bytes = self.partial.take().map(|partial| partial.bytes).unwrap_or_default();
-        Ok(Some(Record { sequence, last, stream, content: Content::Entry(bytes.into()) }))
+        Ok(Some(Record { sequence, last, stream, location, content: Content::Entry(bytes.into()) }))
     }
 }
 

@@ -54,6 +54,7 @@ pub struct FaultyDisc(Arc<Mutex<State>>);
 struct State {
     files: BTreeMap<String, Arc<Mutex<Content>>>,
     steps: u64,
+    grown_bytes: u64,
     faults: BTreeMap<u64, Fault>,
     stopped: bool,
     /// The directory change that was in progress when the power failed.
@@ -86,6 +87,12 @@ impl FaultyDisc {
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.0.lock().steps
+    }
+
+    /// Returns the bytes by which files have grown so far, including files that were removed since.
+    #[must_use]
+    pub fn grown_bytes(&self) -> u64 {
+        self.0.lock().grown_bytes
     }
 
     /// Injects `fault` at step number `step`, counted from 0.
@@ -191,7 +198,10 @@ impl FaultyDisc {
             None if grows > 0 && state.capacity.is_some_and(|capacity| state.used() + grows > capacity) => {
                 StepOutcome::Fail(io::Error::new(io::ErrorKind::StorageFull, "the simulated disk is full"))
             }
-            None => StepOutcome::Go,
+            None => {
+                state.grown_bytes += grows;
+                StepOutcome::Go
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests with a disk that runs out of space despite preallocation, as copy-on-write file systems can.
+//! Tests with a disk that runs out of space, even despite preallocation, as copy-on-write file systems can.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_disc::log::{LogEnvironment, Opened, open};
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc};
 use mnemon_disc::time::SystemMonotonicClock;
-use mnemon_disc::{DiscError, Durability, Log, LogConfig, Position, StreamId};
+use mnemon_disc::{Disc, DiscError, Durability, Headroom, Log, LogConfig, Position, StreamId};
 
 use crate::script::{Entries, NODE, open_log};
 
@@ -103,4 +103,14 @@ fn a_log_is_closed_on_a_disc_that_stays_full() {
     let outcome = synced.wait(WAIT);
     assert!(matches!(outcome, Err(DiscError::OutcomeUnknown { .. })), "{outcome:?}");
     assert_eq!(after_power_cut(&disc), [b"kept".to_vec()]);
+}
+
+#[test]
+fn headroom_remains_although_another_file_takes_the_space() {
+    let disc = FaultyDisc::new();
+    disc.set_capacity(Some(16_000));
+    let file = Headroom::new(Arc::new(disc.clone())).create("checkpoint", 0).unwrap();
+    disc.put("other", vec![0; 10_000]);
+    let refused = (0..).find_map(|block| file.write_at(block * 100, &[1; 100]).err()).unwrap();
+    assert_eq!((refused.kind(), disc.free_bytes()), (ErrorKind::StorageFull, Some(1_000)));
 }

@@ -304,7 +304,7 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
     readings.extend(
         node.max_memory().map(|limit| row_memory(node.catalog().maintenance().unevictable_bytes(), limit)),
     );
-    readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
+    readings.extend(node.disc().map(|disc| log_length(disc.log_bytes, disc.extra_log_bytes)));
     readings.extend(queue(node, load, limits));
     readings.extend(certificates(node.certificates(), node.catalog().now_ms(), limits));
     readings
@@ -327,14 +327,15 @@ fn row_memory(bytes: u64, limit: u64) -> Reading {
     }
 }
 
-fn log_length(bytes: u64) -> Reading {
-    let value = bytes as f64 / f64::from(1 << 20);
+/// Does not count the `extra_bytes` that are normal for large tables.
+fn log_length(bytes: u64, extra_bytes: u64) -> Reading {
+    let (value, size) = (bytes.saturating_sub(extra_bytes) as f64 / f64::from(1 << 20), bytes >> 20);
     Reading {
         name: "log_long",
         subject: String::new(),
         value,
         text: format!(
-            "the write-ahead log has grown to {value:.0} MiB; it uses disk space and must be replayed after a crash"
+            "the write-ahead log has grown to {size} MiB; it uses disk space and must be replayed after a crash"
         ),
         cure: "Check the Logs page for failed checkpoints. Restore or drop damaged tables, which prevent log truncation.",
         limit: None,

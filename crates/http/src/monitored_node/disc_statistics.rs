@@ -9,6 +9,8 @@ pub struct DiscStatistics {
     pub directory: String,
     /// The size of the log on disk.
     pub log_bytes: u64,
+    /// By how much the log may exceed `checkpoint_bytes` before a checkpoint, because the tables are large.
+    pub extra_log_bytes: u64,
     /// Log entries written, whether or not they are synced yet.
     pub log_entries: u64,
     /// Log bytes written, whether or not they are synced yet.

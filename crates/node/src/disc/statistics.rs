@@ -48,6 +48,7 @@ impl Disc {
         DiscStatistics {
             directory: self.path.display().to_string(),
             log_bytes: status.bytes,
+            extra_log_bytes: self.schedule.lock().extra_log_bytes(),
             log_entries: statistics.entries,
             log_written_bytes: statistics.bytes,
             waiting_bytes: status.buffered_bytes,

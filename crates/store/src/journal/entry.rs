@@ -58,11 +58,6 @@ pub(super) fn set_clock(bytes: &mut [u8], clock: u64) {
     }
 }
 
-/// Decodes only the clock.
-pub(crate) fn clock(bytes: &[u8]) -> Option<u64> {
-    bytes.first_chunk::<CLOCK_LEN>().map(|clock| u64::from_le_bytes(*clock))
-}
-
 /// The clock and the entry.
 ///
 /// # Errors

@@ -4,6 +4,7 @@
 //! the original result, because commits are deterministic. Each table's entries are applied in log order.
 //! Different tables need no common order, because an operation sees only its own row.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,9 +12,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
+use mnemon_disc::log::EntryReader;
 use mnemon_disc::{DataDirectory, Disc, NodeId};
 use parking_lot::Mutex;
 
+use crate::checkpoint::failed;
 use crate::checkpoint::patch::{SavedTable, TableFiles};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
@@ -107,17 +110,17 @@ impl TableLoad {
         self.indexes.iter().filter(move |index| !there.contains(index))
     }
 
-    /// Applies all entries.
-    pub(super) fn apply_all(&self, store: &Store) -> Result<(), StoreError> {
-        self.apply(store, &self.logged)
-    }
-
     /// Applies some entries. A disk-only table is flushed when too many changes are buffered.
-    fn apply(&self, store: &Store, entries: &[LoggedOp]) -> Result<(), StoreError> {
-        for entry in entries {
-            let clock = apply(store, &self.copy, entry)?;
+    pub(super) fn apply(
+        &self,
+        store: &Store,
+        log: &mut EntryReader,
+        entries: &[LoggedOp],
+    ) -> Result<(), StoreError> {
+        for (position, entry) in entries.iter().enumerate() {
+            apply(store, &self.copy, entry.home, &read_entry(log, entries, position)?)?;
             if self.copy.is_disc_only() {
-                store.flush_loading(&self.copy, clock)?;
+                store.flush_loading(&self.copy, entry.clock)?;
             }
         }
         Ok(())
@@ -193,7 +196,7 @@ impl Loading {
         loads.reverse();
         let work = Work {
             store,
-            disc: &*disc,
+            disc: &disc,
             node,
             stop: &stop,
             loaded: &loaded,
@@ -257,7 +260,7 @@ enum Task {
 
 struct Work<'w, L> {
     store: &'w Store,
-    disc: &'w dyn Disc,
+    disc: &'w Arc<dyn Disc>,
     node: NodeId,
     stop: &'w AtomicBool,
     loaded: &'w L,
@@ -296,8 +299,9 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             self.store.add_index(copy, index)?;
         }
         if load.swapped.is_empty() {
-            let carried = load.logged.iter().map(|logged| logged.bytes.clone()).collect();
-            copy.set_damage(Damage::of_load(cause, Some(carried)));
+            let mut log = EntryReader::new(self.disc.clone(), self.node);
+            let read = |position| read_entry(&mut log, &load.logged, position).ok().map(Arc::from);
+            copy.set_damage(Damage::of_load(cause, (0..load.logged.len()).map(read).collect()));
         } else {
             self.give_up_swapped(load, cause);
         }
@@ -332,7 +336,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             return Some(Task::GiveUp(load, cause));
         }
         let Some(of) = load.checkpoint else { return Some(Task::Finish(load)) };
-        let checkpoint = match of.open(self.disc, self.node) {
+        let checkpoint = match of.open(&**self.disc, self.node) {
             Ok(checkpoint) => checkpoint,
             Err(cause) => return Some(Task::GiveUp(load, cause)),
         };
@@ -375,11 +379,16 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     /// Applies the log entries, builds the indexes, and opens the table.
     fn finish(&self, load: &TableLoad) -> Result<(), StoreError> {
         let copy = &load.copy;
+        let mut log = EntryReader::new(self.disc.clone(), self.node);
         for entries in load.logged.chunks(ENTRIES_PER_STOP_CHECK) {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
             }
-            load.apply(self.store, entries)?;
+            match load.apply(self.store, &mut log, entries) {
+                // A checkpoint may have purged the entries of a table that was dropped meanwhile.
+                Err(_) if self.store.copy(copy.id()).is_err() => return Ok(()),
+                applied => applied?,
+            }
             copy.advance_load(entries.len() as u64);
         }
         for index in load.missing_indexes() {
@@ -403,11 +412,19 @@ fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
     })?
 }
 
-/// Applies an entry's operations on this table's rows, following swaps, and returns the entry's clock.
-fn apply(store: &Store, copy: &TableReplica, logged: &LoggedOp) -> Result<u64, StoreError> {
-    let (clock, entry) = entry::decode(&logged.bytes)?;
+fn read_entry<'l>(
+    log: &'l mut EntryReader,
+    entries: &[LoggedOp],
+    position: usize,
+) -> Result<Cow<'l, [u8]>, StoreError> {
+    let upcoming = entries[position + 1..].iter().map(|entry| entry.location);
+    log.read(entries[position].location, upcoming).map_err(failed)
+}
+
+/// Applies an entry's operations on the rows that were in the table `home`, following swaps.
+fn apply(store: &Store, copy: &TableReplica, mut home: TableId, bytes: &[u8]) -> Result<(), StoreError> {
+    let (clock, entry) = entry::decode(bytes)?;
     if let Entry::Commit { time_ms, ops } = entry {
-        let mut home = logged.home;
         for op in &ops {
             if let Op::Swap { with } = op.op {
                 home = swap::moved((op.table, with), home);
@@ -416,5 +433,5 @@ fn apply(store: &Store, copy: &TableReplica, logged: &LoggedOp) -> Result<u64, S
             }
         }
     }
-    Ok(clock)
+    Ok(())
 }

@@ -49,16 +49,7 @@ impl Member {
 
     fn save(&mut self) -> Option<()> {
         let (image, directory) = (self.store.group_snapshot().ok()?, &mut self.directory);
-        let files = self
-            .store
-            .write_snapshot(
-                &image,
-                &[],
-                directory.disc(),
-                directory.node(),
-                mnemon_store::SnapshotForm::Complete,
-            )
-            .ok()?;
+        let files = self.store.write_snapshot(&image, &[], directory.disc(), directory.node()).ok()?;
         directory.publish(1, files, image.tables().to_vec()).ok()?;
         self.store.remove_unused_trees(image.tables()).ok()
     }

@@ -1,6 +1,7 @@
 //! Power failure tests: every synced commit is recovered, followed by a prefix of the unsynced commits, each
 //! in full.
 
+mod budget;
 mod cold;
 mod damage;
 mod exchanging;

@@ -14,7 +14,7 @@ pub(super) fn used(disc: &FaultyDisc) -> u64 {
 
 /// Waits until the log's background thread has finished preparing and removing segments. If it freed space
 /// later, a checkpoint that should fail on the full disk could succeed.
-fn wait_for_preparer(node: &Node, disc: &FaultyDisc) {
+pub(super) fn wait_for_preparer(node: &Node, disc: &FaultyDisc) {
     let is_done = || {
         let names = disc.names();
         let count = |start: &str| names.iter().filter(|name| name.starts_with(start)).count();
