@@ -3,6 +3,8 @@
 //! Recovery reads the newest valid manifest, loads its checkpoints, and replays the log from the position
 //! that they cover. To advance the state, write checkpoints, [`DataDirectory::publish`] them, and then purge
 //! the log.
+//!
+//! Invariant: no manifest or checkpoint is removed until the log has confirmed that the manifest is the current one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +15,10 @@ use crate::checkpoint::{
 use crate::disc::{Disc, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
-use crate::log::{LOG_MARK, LogConfig, LogEnvironment, Opened, Record, parse_segment_name};
+use crate::log::{
+    LOG_MARK, LogConfig, LogEnvironment, Opened, Record, log_segments, parse_segment_name, parse_spare_name,
+};
+use crate::lost_manifest;
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 use crate::time::MonotonicClock;
 use crate::volume;
@@ -89,11 +94,26 @@ impl DataDirectory {
         };
         let (manifest, damaged) = newest(&*disc, node, &names)?;
         let directory = Self { disc, node, manifest, damaged, reserve_bytes: 0, lacks_reserve: false };
-        // If anything is damaged, keep all files for repair.
+        // `open_log` examines a log that reaches back far enough.
+        let log_from = directory.manifest.log_from;
+        if log_segments(&names).first().is_some_and(|first| *first > log_from)
+            && lost_manifest::is_proved_by_log(&*directory.disc, node, &names, log_from)
+        {
+            return Err(directory.lost_manifest());
+        }
         if directory.damaged.is_empty() {
-            directory.clean(&names)?;
+            directory.remove(names.iter().filter(|name| name.ends_with(TEMP_SUFFIX)))?;
         }
         Ok(directory)
+    }
+
+    /// The error for a directory that has had a newer manifest than the one in use.
+    fn lost_manifest(&self) -> DiscError {
+        self.damaged.first().cloned().unwrap_or_else(lost_manifest::error)
+    }
+
+    fn names(&self) -> Result<Vec<String>, DiscError> {
+        self.disc.list().map_err(DiscError::io("list", "the data directory"))
     }
 
     /// Returns the node that owns the directory.
@@ -147,18 +167,34 @@ impl DataDirectory {
         )
     }
 
-    /// Opens the log and replays the records that the checkpoints do not contain.
+    /// Opens the log and replays the records that the checkpoints do not contain. Then removes the manifests and
+    /// checkpoints that a crash has left behind.
     ///
     /// # Errors
-    /// Same as [`crate::log::open`].
+    /// Same as [`crate::log::open`], and `Missing` if the log shows that there was a newer manifest.
     pub fn open_log<E: From<DiscError>>(
         &self,
         config: LogConfig,
         monotonic_clock: Box<dyn MonotonicClock>,
-        replay: impl FnMut(Record<'_>) -> Result<(), E>,
+        mut replay: impl FnMut(Record<'_>) -> Result<(), E>,
     ) -> Result<Opened, E> {
         let place = LogEnvironment { disc: self.disc.clone(), node: self.node, monotonic_clock, config };
-        crate::log::open(place, self.manifest.log_from, replay)
+        let (names, log_from) = (self.names()?, self.manifest.log_from);
+        let has_checkpoint = names.iter().any(|name| parse_checkpoint_name(name).is_some());
+        if self.manifest.generation == 0 && has_checkpoint && log_segments(&names).is_empty() {
+            return Err(self.lost_manifest().into());
+        }
+        let opened = crate::log::open(place, log_from, |record| {
+            if lost_manifest::is_proved_by(&record, log_from) {
+                return Err(self.lost_manifest().into());
+            }
+            replay(record)
+        })?;
+        // If anything is damaged, keep all files for repair.
+        if self.damaged.is_empty() {
+            self.clean(&names)?;
+        }
+        Ok(opened)
     }
 
     /// Atomically replaces the current checkpoints with `checkpoints`: after a crash, either the old set or
@@ -174,7 +210,7 @@ impl DataDirectory {
         checkpoints: Vec<CheckpointRef>,
         meta: Vec<u8>,
     ) -> Result<(), DiscError> {
-        let mut names = self.disc.list().map_err(DiscError::io("list", "the data directory"))?;
+        let mut names = self.names()?;
         // Other threads may be writing temporary files, such as the marker of a restore.
         names.retain(|name| {
             name.strip_suffix(TEMP_SUFFIX).is_none_or(|name| {
@@ -250,10 +286,20 @@ impl DataDirectory {
         let counts: Vec<String> = self.manifest.checkpoints.iter().map(CheckpointRef::file).collect();
         let old =
             |name: &&String| parse_manifest_name(name).is_some_and(|found| found != self.manifest.generation);
-        let unused = |name: &&String| {
-            name.ends_with(TEMP_SUFFIX) || parse_checkpoint_name(name).is_some() && !counts.contains(name)
+        // Any other file of a table whose listed file is missing may be its only copy.
+        let missing = self.manifest.checkpoints.iter().filter(|of| !names.contains(&of.file()));
+        let incomplete = Vec::from_iter(missing.map(|of| of.table & !CheckpointRef::PATCH));
+        let unused = |name: &&String| match parse_checkpoint_name(name) {
+            Some((table, _)) => {
+                !counts.contains(name) && !incomplete.contains(&(table & !CheckpointRef::PATCH))
+            }
+            None => name.ends_with(TEMP_SUFFIX),
         };
-        for name in names.iter().filter(old).chain(names.iter().filter(unused)) {
+        self.remove(names.iter().filter(old).chain(names.iter().filter(unused)))
+    }
+
+    fn remove<'n>(&self, names: impl Iterator<Item = &'n String>) -> Result<(), DiscError> {
+        for name in names {
             match self.disc.remove(name) {
                 Err(cause) if cause.kind() != std::io::ErrorKind::NotFound => {
                     return Err(DiscError::io("remove", name)(cause));
@@ -268,10 +314,19 @@ impl DataDirectory {
 /// Whether `name` is a segment, manifest, checkpoint or the log's marker, which occur only in a node's data
 /// directory.
 pub(crate) fn is_data_file(name: &str) -> bool {
-    name == LOG_MARK
-        || parse_segment_name(name).is_some()
-        || parse_manifest_name(name).is_some()
-        || parse_checkpoint_name(name).is_some()
+    is_log_file(name) || parse_manifest_name(name).is_some() || parse_checkpoint_name(name).is_some()
+}
+
+/// Whether `name` is a segment or the log's marker.
+pub(crate) fn is_log_file(name: &str) -> bool {
+    name == LOG_MARK || parse_segment_name(name).is_some()
+}
+
+/// Whether a file is one that a [`DataDirectory`] manages, and not one that its owner keeps next to those.
+#[must_use]
+pub fn is_storage_file(name: &str) -> bool {
+    let name = name.strip_suffix(TEMP_SUFFIX).unwrap_or(name);
+    is_data_file(name) || parse_spare_name(name).is_some() || [IDENTITY_NAME, RESERVE_NAME].contains(&name)
 }
 
 /// Returns the newest valid manifest whose checkpoints all exist, and the errors of newer manifests. If every

@@ -12,7 +12,8 @@ use crate::identity::{self, IDENTITY_NAME, NodeId};
 use crate::log::{
     LOG_MARK, log_segments, lost_log, parse_segment_name, parse_spare_name, segment_name, survey_segment,
 };
-use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
+use crate::lost_manifest::{self, LOST_MANIFEST};
+use crate::manifest::{CheckpointRef, Manifest, parse_manifest_name};
 
 /// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,19 +72,24 @@ impl DirectoryReport {
         names.sort_unstable();
         let found = identity::read(disc);
         let node = node_of(disc, &names);
-        let look = Inspector { disc, node, manifest: None, segments: log_segments(&names) };
-        let manifest = node.and_then(|node| {
-            let good = |generation: u64| Manifest::read(disc, generation, node).ok();
-            generations(&names).into_iter().find_map(good)
-        });
-        let look = Inspector { manifest, ..look };
+        let current = node.map_or(Ok(None), |node| lost_manifest::find_current(disc, node, &names));
+        let manifest = current.clone().ok().flatten();
+        let look = Inspector { disc, node, manifest, segments: log_segments(&names) };
         let mut files: Vec<FileReport> = names.iter().map(|name| look.file(name)).collect();
+        if let Err(cause) = current
+            && files.iter().all(|file| file.kind != FileKind::Manifest || file.damage.is_empty())
+        {
+            files.push(report(LOST_MANIFEST, FileKind::Manifest, true, Err(cause)));
+        }
         if let (Err(cause), false) = (found, names.iter().any(|name| name == IDENTITY_NAME))
             && names.iter().any(|name| is_data_file(name))
         {
             files.push(report(IDENTITY_NAME, FileKind::Identity, true, Err(cause)));
         }
-        files.extend(look.missing(&names));
+        // Without its manifest, it is unknown which files a directory needs.
+        if look.manifest.is_some() || files.iter().all(|file| file.kind != FileKind::Manifest) {
+            files.extend(look.missing(&names));
+        }
         if look.manifest.as_ref().is_none_or(|manifest| manifest.log_from <= 1)
             && let Some(cause) = lost_log(&names)
         {
@@ -199,7 +205,8 @@ impl Inspector<'_> {
 
     /// Reports required files that are missing.
     fn missing(&self, names: &[String]) -> Vec<FileReport> {
-        let Some(manifest) = &self.manifest else { return Vec::new() };
+        let unwritten = Manifest::default();
+        let manifest = self.manifest.as_ref().unwrap_or(&unwritten);
         let absent = |file: String, kind, what: &str| {
             report(&file, kind, true, Err(DiscError::Missing { file: file.clone(), what: what.to_owned() }))
         };
@@ -213,7 +220,7 @@ impl Inspector<'_> {
                 )
             })
             .collect();
-        if manifest.log_from > 1 && self.segments.first().is_none_or(|first| *first > manifest.log_from) {
+        if self.segments.first().map_or(manifest.log_from > 1, |first| *first > manifest.log_from) {
             let what = "recovery must replay the log starting with this segment";
             found.push(absent(segment_name(manifest.log_from), FileKind::Segment, what));
         }

@@ -20,6 +20,7 @@ pub mod hash_seed;
 mod headroom;
 mod identity;
 pub mod log;
+mod lost_manifest;
 mod manifest;
 pub mod rows;
 mod salvage;
@@ -28,7 +29,7 @@ pub mod testing;
 pub mod time;
 pub mod volume;
 
-pub use directory::{DataDirectory, REPAIR_MARK};
+pub use directory::{DataDirectory, REPAIR_MARK, is_storage_file};
 pub use directory_report::{DirectoryReport, FileKind, FileReport};
 pub use disc::{Disc, DiscFile};
 pub use dry_run::DryRun;

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::checkpoint::{Checkpoint, parse_checkpoint_name};
+use crate::directory::is_log_file;
 use crate::directory_report::node_of;
 use crate::disc::Disc;
 use crate::error::DiscError;
 use crate::identity::NodeId;
 use crate::log::{EntryReader, Record, read_log_prefix};
+use crate::lost_manifest;
 use crate::manifest::{CheckpointRef, Manifest, generations};
 
 /// A data directory opened for salvage.
@@ -21,6 +23,7 @@ pub struct Salvage {
     disc: Arc<dyn Disc>,
     node: NodeId,
     manifest: Option<Manifest>,
+    has_lost_manifest: bool,
     names: Vec<String>,
 }
 
@@ -59,9 +62,26 @@ impl Salvage {
             file: "the node's data".to_owned(),
             what: "the data directory contains no Mnemon files".to_owned(),
         })?;
-        let good = |generation: u64| Manifest::read(&*disc, generation, node).ok();
-        let manifest = generations(&names).into_iter().find_map(good);
-        Ok(Self { disc, node, manifest, names })
+        let current = lost_manifest::find_current(&*disc, node, &names);
+        let has_lost_manifest = current.is_err();
+        let manifest = current.ok().flatten();
+        let has_lost_manifest = has_lost_manifest || manifest.is_none() && !generations(&names).is_empty();
+        Ok(Self { disc, node, manifest, has_lost_manifest, names })
+    }
+
+    /// Whether the directory has had a manifest, but the current one is missing or damaged.
+    #[must_use]
+    pub fn has_lost_manifest(&self) -> bool {
+        self.has_lost_manifest
+    }
+
+    /// Checks that a directory without a manifest has no log, for an owner that always publishes a manifest first.
+    ///
+    /// # Errors
+    /// `Missing`.
+    pub fn check_manifest_precedes_log(&self) -> Result<(), DiscError> {
+        let is_lost = self.manifest.is_none() && self.names.iter().any(|name| is_log_file(name));
+        if is_lost { Err(lost_manifest::error()) } else { Ok(()) }
     }
 
     /// Returns the node that owns the directory.
@@ -70,7 +90,7 @@ impl Salvage {
         self.node
     }
 
-    /// Returns the newest valid manifest.
+    /// Returns the current manifest. An older copy counts as none, because it would hide the newer checkpoints.
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()

@@ -146,15 +146,11 @@ impl Store {
     ) -> Result<(Vec<Recovered>, Opened, Loading), StoreError> {
         let mut replay = Replay::default();
         let manifest = directory.manifest();
-        if !manifest.meta.is_empty() {
-            let image = StoreImage::decode(&manifest.meta)?;
-            let named = image.clone();
-            self.create_all(image, &mut replay)?;
-            if directory.damaged().is_empty() && replay.broken.is_empty() {
-                // Clean up only if nothing is damaged. Otherwise all files are kept for repair.
-                self.remove_unlisted_trees(&named)?;
-            }
+        let image = (!manifest.meta.is_empty()).then(|| StoreImage::decode(&manifest.meta)).transpose()?;
+        if let Some(image) = &image {
+            self.create_all(image.clone(), &mut replay)?;
         }
+        let is_undamaged = directory.damaged().is_empty() && replay.broken.is_empty();
         for files in TableFiles::list(&manifest.checkpoints) {
             // A checkpoint without a table belongs to a dropped table.
             let Ok(copy) = self.copy(files.table()) else { continue };
@@ -164,6 +160,10 @@ impl Store {
         let opened = directory
             .open_log(config, monotonic_clock, |record| self.replay(&record, &mut replay).map_err(Failure));
         let opened = opened.map_err(|Failure(cause)| cause)?;
+        // Clean up only now that the log has confirmed the manifest. After any damage, all files are kept for repair.
+        if let Some(image) = image.filter(|_| is_undamaged) {
+            self.remove_unlisted_trees(&image)?;
+        }
         self.set_clock(replay.clock);
         self.time().resume(replay.time.1);
         let mut copies = self.copies();

@@ -264,3 +264,34 @@ fn a_checkpoint_keeps_the_temporary_file_of_a_concurrent_writer() {
     checkpoint(&mut directory, 1, 1).unwrap();
     disc.rename("marker.draft", "marker").unwrap();
 }
+
+#[test]
+fn a_missing_or_older_manifest_is_reported_and_costs_no_file() {
+    let old = FaultyDisc::new();
+    fill(&old, 4, &mut 0).unwrap();
+    let older = old.names().into_iter().find(|name| name.starts_with("manifest-")).unwrap();
+    // The shortest log still has its first segment.
+    for (entries, has_older) in [(4, false), (7, true), (11, false), (11, true)] {
+        let disc = FaultyDisc::new();
+        fill(&disc, entries, &mut 0).unwrap();
+        let current = disc.names().into_iter().find(|name| name.starts_with("manifest-")).unwrap();
+        let bytes = disc.bytes(&current).unwrap();
+        disc.remove(&current).unwrap();
+        if has_older {
+            disc.put(&older, old.bytes(&older).unwrap());
+        }
+        let (names, steps) = (disc.names(), disc.steps());
+        let opened =
+            DataDirectory::on(Arc::new(disc.clone()), RANDOM).and_then(|directory| {
+                directory
+                    .open_log(small(), Box::new(ManualMonotonicClock::default()), |_| Ok::<(), DiscError>(()))
+            });
+        let refused = opened.unwrap_err().to_string();
+        assert!(refused.starts_with("the current manifest is missing"), "{entries}: {refused}");
+        assert_eq!((disc.names(), disc.steps()), (names, steps));
+        let report = DirectoryReport::of(&disc).unwrap();
+        assert!(!report.is_intact() && report.to_string().contains("the current manifest"), "{report}");
+        disc.put(&current, bytes);
+        assert_eq!(recover(&disc).unwrap().len(), usize::from(entries));
+    }
+}
