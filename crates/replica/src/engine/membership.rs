@@ -130,9 +130,13 @@ impl Engine {
             let may_vote = |number: &u64| {
                 self.machine.members.get(number).is_some_and(|member| self.context.links.may_vote(member))
             };
+            // A promotion that cannot be committed would keep this member from continuing alone.
+            let needs_failover = self
+                .only_other_voter()
+                .is_some_and(|other| self.context.links.unreachable_ms(other).is_some());
             let next = self.member.next_voters().into_iter().find(may_vote);
             return next
-                .filter(|_| self.member.voters().voters.len() < VOTERS_MAX)
+                .filter(|_| self.member.voters().voters.len() < VOTERS_MAX && !needs_failover)
                 .map(MemberChange::Promote);
         }
         if !self.member.is_leader() || self.member.voters().is_joint() {
