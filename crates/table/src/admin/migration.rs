@@ -145,14 +145,14 @@ impl<'m> Migration<'m> {
             try_join_all(Vec::from_iter(self.source.destinations().into_iter().map(open))).await?;
         let Round { rows, records } = self.round(&mut streams, copying).await?;
         loop {
+            // If the target's replicas lag or lack a quorum, wait or fail while writes continue.
+            self.await_quorum(copying.target.groups(self.admin)).await?;
             self.catch_up(&mut streams, copying, rows).await?;
             self.progress.enter("switching", 0);
             if self.fenced_round(&mut streams, copying).await? {
                 return Ok(records);
             }
             tokio::time::sleep(PAUSE_BETWEEN_FENCES).await;
-            // If the target has lost its quorum, fail while no write waits.
-            self.await_quorum(copying.target.groups(self.admin)).await?;
         }
     }
 

@@ -61,6 +61,8 @@ impl<'m> Migration<'m> {
         }
         if fence.is_some() && copied.is_ok() {
             copied = copying.write_deferred(self.source).await;
+            // The target had a quorum before the fence. If it now takes long, one of its nodes is probably stopping.
+            let until = until.min(Instant::now() + limit / 4);
             let quorum = timeout_at(until, self.await_quorum(copying.target.groups(self.admin)));
             if copied.is_ok() && !matches!(quorum.await, Ok(Ok(()))) {
                 fence = None;
