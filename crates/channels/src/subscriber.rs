@@ -8,12 +8,14 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
+use mnemon_platform::{ByteQuota, ByteShare};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{Audience, Channels, Kind, glob};
 
 const QUEUED_MESSAGES_MAX: usize = 4_096;
+const QUEUED_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 
 /// A published message. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +36,8 @@ impl Message {
     }
 }
 
-/// The number of messages that were dropped because a subscriber had 4,096 unread ones. The subscription continues.
+/// The number of messages that were dropped because a subscriber had 4,096 unread ones, or 64 MiB. The subscription
+/// continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0} messages were dropped because the subscriber was too slow")]
 pub struct Lagged(pub u64);
@@ -42,7 +45,7 @@ pub struct Lagged(pub u64);
 /// A subscription to a channel or pattern. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Subscriber {
-    messages: mpsc::Receiver<Message>,
+    messages: mpsc::Receiver<(Message, ByteShare)>,
     dropped: Arc<AtomicU64>,
     has_reported_lag: bool,
     channels: Weak<Channels>,
@@ -52,7 +55,8 @@ pub struct Subscriber {
 }
 
 struct Queue {
-    messages: mpsc::Sender<Message>,
+    messages: mpsc::Sender<(Message, ByteShare)>,
+    quota: ByteQuota,
     dropped: Arc<AtomicU64>,
 }
 
@@ -77,7 +81,9 @@ impl Channels {
     /// Subscribes, and waits briefly until the other nodes count the subscriber.
     pub async fn subscribe(self: &Arc<Self>, kind: Kind, name: &[u8]) -> Subscriber {
         let ((sender, messages), dropped) = (mpsc::channel(QUEUED_MESSAGES_MAX), Arc::default());
-        let id = self.embedded.add(kind, name, Queue { messages: sender, dropped: Arc::clone(&dropped) });
+        let quota = ByteQuota::new(QUEUED_BYTES_MAX);
+        let id =
+            self.embedded.add(kind, name, Queue { messages: sender, quota, dropped: Arc::clone(&dropped) });
         let subscriber = Subscriber {
             messages,
             dropped,
@@ -137,7 +143,8 @@ impl Audience for Subscribers {
         for queue in self.state.lock().matching(kind, channel) {
             let message =
                 message.get_or_insert_with(|| Message { channel: channel.into(), payload: payload.into() });
-            if queue.messages.try_send(message.clone()).is_err() {
+            let share = queue.quota.try_take(channel.len() + payload.len());
+            if share.is_none_or(|share| queue.messages.try_send((message.clone(), share)).is_err()) {
                 queue.dropped.fetch_add(1, Ordering::SeqCst);
             }
             receivers += 1;
@@ -180,12 +187,12 @@ impl Stream for Subscriber {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         // Alternate with messages, or the queue would stay full while a slow reader handles reports.
         if std::mem::take(&mut self.has_reported_lag)
-            && let Ok(message) = self.messages.try_recv()
+            && let Ok((message, _)) = self.messages.try_recv()
         {
             return Poll::Ready(Some(Ok(message)));
         }
         match self.dropped.swap(0, Ordering::SeqCst) {
-            0 => self.messages.poll_recv(context).map(|message| message.map(Ok)),
+            0 => self.messages.poll_recv(context).map(|next| next.map(|(message, _)| Ok(message))),
             dropped => {
                 self.has_reported_lag = true;
                 Poll::Ready(Some(Err(Lagged(dropped))))
@@ -201,5 +208,23 @@ impl Drop for Subscriber {
         if let Some(relay) = channels.relay() {
             relay.subscribers_changed(self.kind, &self.name);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_subscriber_queues_few_large_messages_and_reports_the_others_as_dropped() {
+        let channels = Arc::new(Channels::default());
+        let mut subscriber = channels.subscribe(Kind::Channel, b"c").now_or_never().unwrap();
+        for _ in 0..10 {
+            channels.embedded.deliver(Kind::Channel, b"c", &[0; 2 * QUEUED_BYTES_MAX]);
+        }
+        assert_eq!(subscriber.recv().now_or_never(), Some(Some(Err(Lagged(8)))));
+        assert!(matches!(subscriber.recv().now_or_never(), Some(Some(Ok(_)))));
     }
 }

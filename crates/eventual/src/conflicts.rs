@@ -9,6 +9,8 @@ use crate::hybrid_clock::HybridTimestamp;
 
 /// Number of conflicts listed per table.
 const MAX_LISTED_CONFLICTS: usize = 100;
+/// Maximum size of their keys and element names. The latest conflict is listed whatever its size.
+const MAX_LISTED_BYTES: usize = 1 << 20;
 /// Maximum length of a losing value that is retained.
 const MAX_CONFLICT_VALUE_BYTES: usize = 1024;
 
@@ -41,7 +43,12 @@ impl LostWrites {
         LostWrite { element, value, timestamp }: LostWrite,
     ) {
         self.count += 1;
-        self.latest.truncate(MAX_LISTED_CONFLICTS - 1);
+        let mut bytes = 0;
+        let fitting = self.latest.iter().take(MAX_LISTED_CONFLICTS - 1).take_while(|conflict| {
+            bytes += conflict.key.len() + conflict.element.as_ref().map_or(0, |element| element.len());
+            bytes <= MAX_LISTED_BYTES
+        });
+        self.latest.truncate(fitting.count());
         let (key, node, time_ms) = (key.into(), node.to_owned(), timestamp.time_ms());
         self.latest.push_front(Conflict { key, element, value, node, time_ms });
     }

@@ -22,6 +22,8 @@ pub(crate) use cut_off::{MergePermit, View};
 
 /// Maximum number of writes queued for lagging peers. Beyond that, they catch up by anti-entropy.
 const MAX_QUEUED_WRITES: usize = if cfg!(test) { 64 } else { 1 << 20 };
+/// Maximum size of their keys and names. The latest write stays queued whatever its size.
+const MAX_QUEUED_BYTES: usize = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 /// Number of writes retained after all peers have them, for peers that restart.
 const MIN_RETAINED_WRITES: usize = if cfg!(test) { 8 } else { 1 << 8 };
 /// Number of removed replicas whose progress is retained for their hand-over.
@@ -126,6 +128,8 @@ impl Peer {
 #[derive(Default)]
 struct State {
     news: VecDeque<LocalWrite>,
+    /// The sum of [`LocalWrite::bytes`] over `news`.
+    bytes: usize,
     /// The position of the first write in `news`.
     first: u64,
     /// All local writes up to this time have been queued.
@@ -166,18 +170,21 @@ impl State {
         peer.next >= end && self.has_confirmed(peer)
     }
 
-    /// Drops the writes that all peers have, and any beyond the queue limit.
+    /// Drops the writes that all peers have, and any beyond the queue's limits.
     fn trim(&mut self) {
         let needed = self.peers.values().map(|peer| self.end().saturating_sub(peer.next)).max();
         let kept = needed.map_or(0, |needed| {
             usize::try_from(needed).unwrap_or(usize::MAX).clamp(MIN_RETAINED_WRITES, MAX_QUEUED_WRITES)
         });
         self.drop_oldest(self.news.len().saturating_sub(kept));
+        while self.bytes > MAX_QUEUED_BYTES && self.news.len() > 1 {
+            self.drop_oldest(1);
+        }
     }
 
     fn drop_oldest(&mut self, count: usize) {
         if count > 0 {
-            self.news.drain(..count);
+            self.bytes -= self.news.drain(..count).map(|write| write.bytes()).sum::<usize>();
             self.first += count as u64;
             self.lost = self.limit;
             if self.news.capacity() > 4 * (self.news.len() + MIN_RETAINED_WRITES) {
@@ -225,7 +232,9 @@ impl Peers {
 
     /// Queues local writes, which must be complete up to `limit`.
     pub(crate) fn add(&self, news: Vec<LocalWrite>, limit: HybridTimestamp) {
+        let bytes: usize = news.iter().map(LocalWrite::bytes).sum();
         let mut state = self.state.lock();
+        state.bytes += bytes;
         state.news.extend(news);
         state.limit = limit;
         state.trim();

@@ -45,6 +45,15 @@ pub(crate) struct LocalWrite {
     pub(crate) is_invalidation: bool,
 }
 
+impl LocalWrite {
+    /// The size of the key and of the names.
+    pub(crate) fn bytes(&self) -> usize {
+        let names =
+            self.names.iter().flat_map(|names| names.iter()).map(|name| size_of_val(name) + name.len());
+        self.key.as_ref().map_or(0, |key| key.len()) + names.sum::<usize>()
+    }
+}
+
 /// A deleted key, or a key with deleted elements. Its timestamps are retained until all nodes have the
 /// deletion.
 #[derive(Debug)]

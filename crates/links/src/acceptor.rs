@@ -30,6 +30,10 @@ const MAX_UNAUTHENTICATED: usize = 64;
 const REPLY_BYTES: usize = 64 << 20;
 /// The maximum number of requests in progress, across all nodes.
 const MAX_INBOUND_REQUESTS: usize = 65_536;
+/// The maximum total size of those requests, apart from the small ones.
+pub(crate) const MAX_INBOUND_BYTES: usize = 256 << 20;
+/// Smaller requests are bounded by their number, so that large writes cannot keep out those that control the cluster.
+const SMALL_REQUEST_BYTES: usize = 4 << 10;
 /// Single calls are numbered from here among a node's connections. The other purposes have fixed places.
 const FIRST_CALL_PLACE: u64 = 512;
 /// The back-off after `accept` fails.
@@ -168,13 +172,19 @@ impl Incoming {
             while answers.try_join_next().is_some() {}
             answers.len()
         };
-        if under_way >= MAX_INBOUND_REQUESTS || self.queue.is_full() {
+        let is_small = request.len() < SMALL_REQUEST_BYTES;
+        let share = if is_small { None } else { self.local.answers_quota.try_take(request.len()) };
+        if under_way >= MAX_INBOUND_REQUESTS || self.queue.is_full() || !is_small && share.is_none() {
             self.queue.push_reply(Kind::Busy(number), Vec::new());
             return;
         }
         let promised = PendingReply { queue: self.queue.clone(), number, body: None };
         let answer = self.handler.answer(self.met.peer.clone(), request);
-        let work = async move { promised.keep(answer.await) };
+        let work = async move {
+            let body = answer.await;
+            drop(share);
+            promised.keep(body);
+        };
         self.local.answers.lock().spawn(work);
     }
 }

@@ -97,6 +97,7 @@ impl Links {
             kept: RwLock::default(),
             incoming: Mutex::default(),
             answers: Mutex::new(JoinSet::new()),
+            answers_quota: mnemon_platform::ByteQuota::new(acceptor::MAX_INBOUND_BYTES),
             acceptor: Mutex::new(None),
             link_log: LinkLog::default(),
             former_peers: FormerPeers::default(),

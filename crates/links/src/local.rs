@@ -44,6 +44,8 @@ pub(crate) struct Local {
     pub(crate) incoming: Mutex<BTreeMap<(NodeId, u64), Task>>,
     /// Inbound requests in progress.
     pub(crate) answers: Mutex<JoinSet<()>>,
+    /// Limits the size of those requests.
+    pub(crate) answers_quota: mnemon_platform::ByteQuota,
     pub(crate) acceptor: Mutex<Option<Task>>,
     pub(crate) link_log: LinkLog,
     pub(crate) former_peers: FormerPeers,

@@ -5,10 +5,11 @@
 //! controls every source of waiting and concurrency. `clippy-in-nodes.toml` forbids the direct calls.
 //!
 //! Files are covered by `mnemon_disc::volume`. [`text`] decodes the text files of any operating system, and
-//! [`system`] reports the resources of the process.
+//! [`system`] reports the resources of the process. [`ByteQuota`] bounds the bytes in a queue.
 
 mod blocking;
 mod boot_clock;
+mod byte_quota;
 pub mod channel;
 mod condvar;
 pub mod files;
@@ -23,6 +24,7 @@ pub mod waits;
 
 pub use blocking::{BlockingTask, spawn_blocking, spawn_blocking_on};
 pub use boot_clock::{boot_instant, since_boot};
+pub use byte_quota::{ByteQuota, ByteShare};
 pub use condvar::Condvar;
 pub use lock::lock_blocking;
 pub use runtime::{ThreadRuntime, block_on};

@@ -11,7 +11,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("allocator", &[]),
     ("derive", &[]),
     ("protobuf-build", &[]),
-    ("channels", &[]),
+    ("channels", &["platform"]),
     ("term", &[]),
     ("platform", &[]),
     ("disc", &["platform"]),

@@ -70,3 +70,15 @@ fn a_gap_is_noticed_and_closed() {
     }
     assert_eq!((peers.knows(), peers.global_watermark()), (at(9), HybridTimestamp::ZERO));
 }
+
+#[test]
+fn writes_with_long_keys_leave_the_queue_early_and_the_peer_notices_the_gap() {
+    let peers = Peers::new(1);
+    peers.set(vec![(2, "n2".to_owned())]);
+    for time in 1..=5 {
+        let key = Some(vec![0; MAX_QUEUED_BYTES + 1][..].into());
+        peers.add(vec![LocalWrite { key, ..news(at(time)) }], at(time));
+    }
+    let stretch = peers.stretch(2, 9).unwrap();
+    assert_eq!((stretch.news.len(), stretch.from), (1, at(5)));
+}

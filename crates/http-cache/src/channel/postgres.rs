@@ -87,7 +87,7 @@ fn describe(error: &tokio_postgres::Error) -> String {
 /// The messages received on a channel.
 pub(super) struct Messages {
     client: Client,
-    payloads: mpsc::UnboundedReceiver<String>,
+    payloads: mpsc::Receiver<String>,
 }
 
 impl Messages {
@@ -99,12 +99,13 @@ impl Messages {
         };
         let (client, mut connection) =
             settings.client.connect(Tls(TlsConnector::from(Arc::new(config)))).await.map_err(failed)?;
-        let (sender, payloads) = mpsc::unbounded_channel();
+        // A payload has less than 8,000 bytes. While this queue is full, Postgres keeps the notifications.
+        let (sender, payloads) = mpsc::channel(1_024);
         // The task exits when the client is dropped or the connection closes.
         tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
                 if let AsyncMessage::Notification(notification) = message
-                    && sender.send(notification.payload().to_owned()).is_err()
+                    && sender.send(notification.payload().to_owned()).await.is_err()
                 {
                     return;
                 }

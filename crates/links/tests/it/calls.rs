@@ -35,3 +35,23 @@ async fn call_without_a_reply_ends_with_its_reason() {
     let own = one.links.call_address(&one.address(), Vec::new(), TEST_TIMEOUT).await;
     assert!(matches!(own, Err(ClusterError::Itself { .. })), "{own:?}");
 }
+
+#[tokio::test]
+#[ignore = "sends 260 MiB"]
+async fn large_requests_are_refused_while_many_are_in_progress_and_small_ones_are_not() {
+    let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
+    one.links.know(NodeId(2), &two.address());
+    let ask =
+        |request: Vec<u8>| one.links.call_on(NodeId(2), mnemon_links::Class::Bulk, request, TEST_TIMEOUT);
+    let large = || [&b"wait"[..], &vec![0; 20 << 20]].concat();
+    for _ in 0..12 {
+        // The small request follows the large one, so its reply shows that both have arrived.
+        tokio::select! {
+            biased;
+            ended = ask(large()) => panic!("{ended:?}"),
+            reply = ask(b"small".to_vec()) => assert!(reply.is_ok()),
+        }
+    }
+    assert!(matches!(ask(large()).await, Err(ClusterError::Busy { .. })));
+    assert!(ask(b"small".to_vec()).await.is_ok());
+}

@@ -29,11 +29,11 @@ impl Handler for Recorder {
         self.changed.notify_one();
     }
 
-    /// Never replies to `wait`, panics on `panic`, and echoes anything else prefixed with the caller's name.
+    /// Never replies to a request that starts with `wait`, panics on `panic`, and echoes anything else prefixed with the caller's name.
     fn answer(&self, from: Peer, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(async move {
             match &request[..] {
-                b"wait" => std::future::pending().await,
+                [b'w', b'a', b'i', b't', ..] => std::future::pending().await,
                 b"panic" => panic!("as the request wants it"),
                 _ => [from.name.as_bytes(), b": ", &request].concat(),
             }
