@@ -47,7 +47,7 @@ impl Tasks {
         tasks.add("removal", status, notice_removal);
         tasks.add_for_member("groups", status, move |controller, main| controller.keep(main, groups.clone()));
         tasks.add_for_member("retirement", status, GroupController::retire_unused);
-        tasks.add_check("stalls", status, |health, _| health.announce_stalls());
+        tasks.add_check("stalls", status, |health, _| health.watch_stalls());
         tasks.add_for_member("eventual", status, GroupController::replicate_eventual);
         tasks.add_for_member("cleanup", status, |controller, _| clean_up(controller));
         tasks.add_for_member("transactions", status, |controller, _| {

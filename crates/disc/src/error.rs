@@ -38,6 +38,9 @@ pub enum DiscError {
         /// Bytes waiting to be written.
         buffered: u64,
     },
+    /// The disk has stopped completing the log's writes and syncs. Nothing was applied.
+    #[error("the disk has stalled, so the write was refused; check the volume, and retry later")]
+    Stalled,
     /// An entry is larger than allowed. Nothing was applied.
     #[error("cannot store an entry of {bytes} bytes: the limit is {limit} bytes; write less data at once")]
     TooLarge {
@@ -135,7 +138,7 @@ impl DiscError {
     /// Whether the same call may succeed later without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Full { .. } | Self::Busy { .. } | Self::Timeout { .. })
+        matches!(self, Self::Full { .. } | Self::Busy { .. } | Self::Stalled | Self::Timeout { .. })
     }
 
     /// Whether the disk is full.

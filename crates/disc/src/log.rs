@@ -155,7 +155,7 @@ impl Log {
     /// too large or segments are being prepared, so it must be called without holding locks.
     ///
     /// # Errors
-    /// `Full` if the disk is full, `Busy` on timeout, `TooLarge`, `Poisoned`, `Closed`. Nothing is changed.
+    /// `Full` if the disk is full, `Busy` on timeout, `Stalled`, `TooLarge`, `Poisoned`, `Closed`. Nothing is changed.
     pub fn reserve(&self, bytes: usize, timeout: Duration) -> Result<Reservation<'_>, DiscError> {
         self.reserve_for(Purpose::Write, bytes, timeout)
     }
@@ -232,6 +232,9 @@ impl Log {
         }
         if let Some(cause) = &state.halted {
             return Err(DiscError::Full { bytes, cause: cause.clone() });
+        }
+        if self.shared.stall.is_stalled() {
+            return Err(DiscError::Stalled);
         }
         let cost = cost(bytes);
         let buffered = state.buffered();
@@ -402,6 +405,21 @@ impl Log {
     #[must_use]
     pub fn read(&self, from: u64) -> Reader {
         Reader::new(self.shared.clone(), from)
+    }
+
+    /// Returns whether the disk has stalled. Call this every [`STALL_CHECK_INTERVAL`](crate::STALL_CHECK_INTERVAL).
+    /// During a stall, the log refuses new entries, and waits [with a deadline](Synced::with_deadline) fail.
+    pub fn check_stall(&self) -> bool {
+        let state = self.shared.state.lock();
+        let has_work = state.in_flight + state.batch.bytes > 0 || state.sync_wanted > self.durable();
+        let is_stalled = self.shared.stall.check(has_work && state.failure.is_none());
+        drop(state);
+        if is_stalled {
+            self.shared.written.wake_all();
+            self.shared.durable.wake_all();
+            self.shared.room.notify_all();
+        }
+        is_stalled
     }
 
     /// The live counters, which do not keep the log open.

@@ -62,7 +62,7 @@ impl DiscBytes {
 pub(crate) struct Disc {
     catalog: Arc<Catalog>,
     directory: Mutex<DataDirectory>,
-    log: Log,
+    pub(crate) log: Log,
     workers: Mutex<Option<Workers>>,
     schedule: Mutex<CheckpointSchedule>,
     opened_at: Instant,

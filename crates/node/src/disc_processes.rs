@@ -1,5 +1,5 @@
-//! The supervised disk processes: log committer, segment preparer, table loading, checkpoints, and the
-//! flushing and compaction of disk-only tables.
+//! The supervised disk processes: log committer, segment preparer, stall detection, table loading, checkpoints, and
+//! the flushing and compaction of disk-only tables.
 //!
 //! Invariant: no process owns log state. Killing one loses no acknowledged write, and callers that wait for a
 //! sync or for space keep waiting until its replacement restarts the worker. A committer panic fails the log,
@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use mnemon_disc::DiscError;
 use mnemon_disc::log::{WorkerExit, WorkerRun};
+use mnemon_disc::{DiscError, STALL_CHECK_INTERVAL};
 use mnemon_otp::{ChildSpec, ExitReason, Restart};
 
 use crate::disc::Disc;
@@ -20,6 +20,7 @@ pub(crate) fn child(disc: &Arc<Disc>) -> ChildSpec {
     let spec = supervisor()
         .child(part("committer", "disc::Committer", disc, commit))
         .child(part("preparer", "disc::Preparer", disc, |disc| work(disc, Disc::take_preparer)))
+        .child(part("stalls", "disc::Stalls", disc, check_stalls).restart(Restart::Permanent))
         .child(part("loading", "disc::Loading", disc, load))
         .child(part("checkpoints", "disc::Checkpoints", disc, Disc::checkpoints).restart(Restart::Permanent))
         .child(part("rows", "disc::Rows", disc, Disc::write_rows).restart(Restart::Permanent))
@@ -62,6 +63,22 @@ async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) 
         Ok(Err(cause @ DiscError::Poisoned { .. })) => ExitReason::shutdown(cause.to_string()),
         Ok(Err(cause)) => ExitReason::error(cause.to_string()),
         Err(stopped) => ExitReason::error(stopped.to_string()),
+    }
+}
+
+/// Makes requests fail while the disk of the log has stalled.
+async fn check_stalls(disc: Arc<Disc>) {
+    let mut was_stalled = false;
+    loop {
+        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        let is_stalled = disc.log.check_stall();
+        match (std::mem::replace(&mut was_stalled, is_stalled), is_stalled) {
+            (false, true) => tracing::error!(
+                "the disk has stalled; requests for local tables on disk fail until it recovers"
+            ),
+            (true, false) => tracing::info!("the disk has recovered from its stall"),
+            _ => {}
+        }
     }
 }
 

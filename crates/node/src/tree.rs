@@ -9,6 +9,7 @@
 //! ├── disc                      one_for_one
 //! │   ├── committer             runs the log's committer; restarts on a new thread if killed
 //! │   ├── preparer              preallocates log segments; restarts the same way
+//! │   ├── stalls                fails requests while the disk has stalled
 //! │   ├── loading               waits until all tables are loaded
 //! │   ├── checkpoints           writes a checkpoint when the log has grown
 //! │   ├── rows                  flushes changed rows of disk-only tables

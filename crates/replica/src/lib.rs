@@ -43,6 +43,7 @@ mod shared;
 mod simulation;
 mod snapshots;
 mod staging;
+mod stall;
 mod state_machine;
 mod statistics;
 mod survivors;

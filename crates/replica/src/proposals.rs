@@ -19,6 +19,8 @@ use crate::names::Claim;
 
 /// The time of a proposal whose timeout starts at the next tick. This saves a clock reading per write.
 pub(crate) const AT_NEXT_TICK: u64 = u64::MAX;
+/// Further commits are refused while the proposals that may have to be resent have this size.
+const WAITING_BYTES_MAX: usize = 256 << 20;
 
 /// The outcome of a proposal.
 #[derive(Debug)]
@@ -44,6 +46,10 @@ struct Waiting {
 }
 
 impl Waiting {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.proposal.body.len()
+    }
+
     /// Whether the proposal was made before this time and can time out.
     ///
     /// A proposal without a caller is usually a rollback, and withdrawing it would leave a lock or a
@@ -61,6 +67,8 @@ pub(crate) struct Proposals {
     /// The highest number that has ever been sent to a leader.
     sent: u64,
     waiting: VecDeque<Waiting>,
+    /// The size of `waiting`. A shared quota would add atomic operations to each write.
+    bytes: usize,
     /// The proposals that are in the log and wait for locks, by number.
     queued: BTreeMap<u64, Waiting>,
     is_closed: bool,
@@ -73,6 +81,7 @@ impl Proposals {
             last: 0,
             sent: 0,
             waiting: VecDeque::new(),
+            bytes: 0,
             queued: BTreeMap::new(),
             is_closed: false,
         }
@@ -93,6 +102,17 @@ impl Proposals {
         (self.proposer.start, self.last)
     }
 
+    /// Refuses a commit if the queue is full.
+    pub(crate) fn admit(&self) -> Result<(), StoreError> {
+        if self.bytes < WAITING_BYTES_MAX {
+            return Ok(());
+        }
+        let mebibytes = self.bytes >> 20;
+        Err(StoreError::NoQuorum(format!(
+            "{mebibytes} MiB of writes are already waiting for a quorum; retry later"
+        )))
+    }
+
     /// Queues a proposal and returns the receiver for its result, or `None` if the replica is closed.
     /// Dropping the receiver does not withdraw the proposal.
     pub(crate) fn add(
@@ -107,7 +127,9 @@ impl Proposals {
         let (sender, answer) = oneshot::channel();
         self.last += 1;
         let proposal = Proposal { proposer: self.proposer, number: self.last, made_at, body: body.into() };
-        self.waiting.push_back(Waiting { proposal, answer: Some(sender), since_ms: now_ms });
+        let waiting = Waiting { proposal, answer: Some(sender), since_ms: now_ms };
+        self.bytes += waiting.bytes();
+        self.waiting.push_back(waiting);
         Some(answer)
     }
 
@@ -115,6 +137,7 @@ impl Proposals {
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
         self.waiting.clear();
+        self.bytes = 0;
         self.queued.clear();
     }
 
@@ -143,13 +166,19 @@ impl Proposals {
         if self.oldest() != Some(number) {
             return self.queued.remove(&number)?.answer;
         }
-        self.waiting.pop_front()?.answer
+        self.pop_oldest()?.answer
+    }
+
+    fn pop_oldest(&mut self) -> Option<Waiting> {
+        self.waiting.pop_front().inspect(|waiting| self.bytes -= waiting.bytes())
     }
 
     /// Records that the oldest proposal needs no resending, but has no result yet.
     pub(crate) fn await_locks(&mut self, number: u64) {
-        if self.oldest() == Some(number) {
-            self.queued.extend(self.waiting.pop_front().map(|waiting| (number, waiting)));
+        if self.oldest() == Some(number)
+            && let Some(waiting) = self.pop_oldest()
+        {
+            self.queued.insert(number, waiting);
         }
     }
 
@@ -157,6 +186,7 @@ impl Proposals {
     /// unknown here.
     pub(crate) fn skip_to(&mut self, number: u64) {
         let skipped = self.waiting.partition_point(|waiting| waiting.proposal.number <= number);
+        self.bytes -= self.waiting.range(..skipped).map(Waiting::bytes).sum::<usize>();
         for waiting in self.waiting.drain(..skipped).chain(std::mem::take(&mut self.queued).into_values()) {
             if let Some(sender) = waiting.answer {
                 let cause = "the request was processed while this node's replica was catching up, so its result \
@@ -202,6 +232,7 @@ impl Proposals {
         }
         // Unsent proposals can be dropped and renumbered, because no leader has seen their numbers.
         self.waiting.retain(|waiting| waiting.answer.is_some() || waiting.proposal.number <= sent);
+        self.bytes = self.waiting.iter().map(Waiting::bytes).sum();
         let mut last = sent;
         for waiting in self.waiting.iter_mut().filter(|waiting| waiting.proposal.number > sent) {
             last += 1;
@@ -287,5 +318,23 @@ mod tests {
         answer(&mut proposals, 1);
         answer(&mut proposals, 2);
         assert!(matches!(young.try_recv(), Ok(Answer::Schema(Ok(())))) && proposals.is_empty());
+    }
+
+    #[test]
+    fn a_full_queue_refuses_commits_until_its_proposals_have_ended() {
+        let mut proposals = proposals();
+        let ends: [fn(&mut Proposals); 4] = [
+            |proposals| _ = proposals.fail_before(5, "no leader"),
+            |proposals| answer(proposals, 1),
+            |proposals| proposals.skip_to(2),
+            |proposals| proposals.await_locks(3),
+        ];
+        for end in ends {
+            // The zeroed pages are never touched.
+            let _answer = proposals.add(0, vec![0; WAITING_BYTES_MAX], 1);
+            assert!(matches!(proposals.admit(), Err(StoreError::NoQuorum(_))));
+            end(&mut proposals);
+            assert_eq!((proposals.admit(), proposals.bytes), (Ok(()), 0));
+        }
     }
 }

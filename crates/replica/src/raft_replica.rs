@@ -96,13 +96,22 @@ impl Shared {
         if body.len() > MAX_COMMIT_BYTES {
             return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_COMMIT_BYTES });
         }
-        self.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)
+        let mut proposals = self.proposals.lock();
+        // Other proposals are few, and many of them release locks.
+        if body.is_commit() {
+            self.stall.admit().and_then(|()| proposals.admit())?;
+        }
+        proposals.add(made_at, body, now_ms).ok_or(StoreError::Closed)
     }
 }
 
 impl RaftReplica {
-    /// Handles a frame from another member. An invalid frame is dropped as if it were lost.
+    /// Handles a frame from another member. An invalid frame is dropped as if it were lost, and so are all frames
+    /// while the disk has stalled.
     pub fn receive(&self, from: u64, frame: &[u8]) {
+        if self.shared.stall.admit().is_err() {
+            return;
+        }
         match decode_frame(from, frame) {
             Ok(frame) => self.send_input(Input::Frame(frame)),
             Err(cause) => {
@@ -468,11 +477,20 @@ impl Replica for RaftReplica {
         if self.shared.closed.borrow().is_some() {
             return CommitResult::Ready(Err(StoreError::Closed));
         }
+        if let Err(stalled) = self.shared.stall.admit() {
+            return CommitResult::Ready(Err(stalled));
+        }
         let (reader, answer) = oneshot::channel();
         self.shared.readers.lock().push(reader);
         self.send_input(Input::CheckForWork);
         let answer = self.metered(answer);
-        CommitResult::Later(Box::pin(async move { answer.await.unwrap_or(Err(StoreError::Closed)) }))
+        let barrier = async move { answer.await.unwrap_or(Err(StoreError::Closed)) };
+        let is_in_ram = self.task.get().is_some();
+        CommitResult::Later(if is_in_ram {
+            Box::pin(barrier)
+        } else {
+            Box::pin(self.shared.stall.limit(barrier))
+        })
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {

@@ -20,6 +20,7 @@ use crate::names::Names;
 use crate::placement::Placed;
 use crate::proposals::Proposals;
 use crate::reads::Reader;
+use crate::stall::Stall;
 use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
 use crate::statistics::Statistics;
 use crate::write_hold::HoldState;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) proposals: Mutex<Proposals>,
     pub(crate) readers: Mutex<Vec<Reader>>,
     pub(crate) hold: Mutex<HoldState>,
+    pub(crate) stall: Stall,
     /// The store's applied index.
     applied: AtomicU64,
     /// Whether `refusal` is set. Checking this first avoids its lock.
@@ -87,6 +89,7 @@ impl Shared {
             proposals: Mutex::new(Proposals::new(Proposer { member, start: 0 })),
             readers: Mutex::default(),
             hold: Mutex::default(),
+            stall: Stall::default(),
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             has_pipelines: AtomicBool::new(false),

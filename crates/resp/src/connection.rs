@@ -21,9 +21,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use futures_util::future::Either;
 use mnemon_table::WriteMark;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
@@ -92,6 +92,8 @@ pub(crate) struct Connection<S> {
     seen: u64,
     /// The point since which this client's commands may have committed.
     write_mark: WriteMark,
+    /// Whether an awaited reply has reported an outage since this was last reset.
+    has_outage: bool,
 }
 
 impl<S> Drop for Connection<S> {
@@ -155,6 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             recorded_buffer_bytes: 0,
             seen: 0,
             write_mark: WriteMark::new(&host.catalog),
+            has_outage: false,
             host,
         };
         connection.reload_bounds();
@@ -177,7 +180,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.write_mark = WriteMark::new(&self.host.catalog);
             let (turn, commands) = self.run_batch();
             self.show();
-            self.record_buffer_size();
             if let Some(reported) = self.session.take_subscriber_report() {
                 reported.await;
             }
@@ -223,9 +225,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     self.session.caught_up(caught_up);
                 }
                 BatchEnd::Later(answering, slow) => {
-                    let mut answers =
-                        VecDeque::from([InFlightReply { answering: Either::Right(answering), slow }]);
-                    let is_pipelined = self.session.take_proposed();
+                    let mut answers = VecDeque::from([InFlightReply::pending(answering, slow)]);
+                    let (is_pipelined, began) = (self.session.take_proposed(), Instant::now());
                     if is_pipelined {
                         self.run_pipelined(&mut answers).await?;
                     }
@@ -242,13 +243,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         }
                     }
                     self.session.replies_arrived();
-                }
-                BatchEnd::Long(answer) => {
-                    // No further disk sync is needed: the batch's sync already covered the data in this reply.
-                    if self.deliver(answer).await?.is_none() {
-                        return self.overflow();
+                    if std::mem::take(&mut self.has_outage) && self.has_given_up(began).await? {
+                        return self.close_gracefully().await;
                     }
                 }
+                // No further disk sync is needed: the batch's sync already covered the data in this reply.
+                BatchEnd::Long(answer) => match self.deliver(answer).await? {
+                    Some(_) => {}
+                    None => return self.overflow(),
+                },
                 BatchEnd::Close => return self.close_gracefully().await,
                 BatchEnd::Overflow => return self.overflow(),
             }
@@ -350,11 +353,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Publishes the client's state to its shared handle.
-    fn show(&self) {
+    fn show(&mut self) {
         self.session.show();
         let client_handle = self.session.client_handle();
         client_handle.unread.store(self.input.unread().len(), Relaxed);
         client_handle.pending.store(self.output.len(), Relaxed);
+        self.record_buffer_size();
     }
 
     fn stats(&self) -> &ThreadStats {

@@ -18,8 +18,8 @@ use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::scripts::{
     absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops, guarantees,
     large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
-    replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_switch, turnover,
-    two_copies, wrong_directories,
+    replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_requests, stalled_switch,
+    turnover, two_copies, wrong_directories,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -115,6 +115,8 @@ pub enum Mode {
     HungDisks,
     /// Calls to durable servers while a node's disk hangs. Needs three nodes and the workload of servers.
     HungOwner,
+    /// Requests on a node whose disk hangs. Needs three nodes and no tables.
+    StalledRequests,
     /// Each cell of the table that opens `docs/reference/guarantees.md`. Needs three nodes and no tables.
     Guarantees,
     /// The replacement of many nodes in turn, under writes. Needs few `group_slots`.
@@ -202,6 +204,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::StoppingLastCopy => graceful_stops::check_last_copy(cluster).await,
         Mode::HungDisks => stalled_disk::check_hung_disks(cluster).await,
         Mode::HungOwner => stalled_disk::check_hung_owner(cluster).await,
+        Mode::StalledRequests => stalled_requests::check(cluster).await,
         Mode::Guarantees => guarantees::check(cluster).await,
         Mode::ReusedSlot => turnover::check_reused_slot(cluster).await,
         Mode::Turnover => {

@@ -19,6 +19,7 @@ pub(crate) mod resumed_jobs;
 pub(crate) mod round_trips;
 pub(crate) mod scale;
 pub(crate) mod stalled_disk;
+pub(crate) mod stalled_requests;
 pub(crate) mod stalled_switch;
 mod steps;
 pub(crate) mod turnover;

@@ -103,7 +103,7 @@ pub enum StoreError {
     /// available.
     #[error("cannot write to the disk: {0}; free space on it or reduce the write load")]
     DiscFull(String),
-    /// The log's write backlog is at its limit: the disk is slower than the writers, but not full. Nothing
+    /// The disk has stalled, or is so much slower than the writers that the log's backlog is at its limit. Nothing
     /// was applied.
     #[error("{0}")]
     DiscBusy(String),
@@ -112,7 +112,7 @@ pub enum StoreError {
         "storage error: {0}; reads continue, but writes may fail until you fix the cause and restart the node"
     )]
     Disc(String),
-    /// The commit may or may not take effect: either the disk failed after it was applied, or it was proposed
+    /// The commit may or may not take effect: either the disk failed or stalled after it was applied, or it was proposed
     /// and no result was received.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
@@ -164,7 +164,7 @@ impl StoreError {
     }
 
     /// The error for a disk failure after a commit was applied and before it was synced.
-    pub(crate) fn unsynced(cause: &impl std::fmt::Display) -> Self {
+    pub fn unsynced(cause: &impl std::fmt::Display) -> Self {
         Self::OutcomeUnknown(format!("the disk failed before the commit was synced: {cause}"))
     }
 }

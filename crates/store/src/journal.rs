@@ -68,7 +68,8 @@ impl WriteMark {
     pub fn advance(&mut self, store: &Store) -> Option<Synced> {
         let before = std::mem::replace(self, Self::new(store));
         let log = &store.journal()?.log;
-        (self.0 > before.0 && self.0 > log.written_until()).then(|| log.synced_before(self.0).only_written())
+        let is_pending = self.0 > before.0 && self.0 > log.written_until();
+        is_pending.then(|| log.synced_before(self.0).only_written().with_deadline())
     }
 }
 
@@ -150,7 +151,7 @@ impl Journal {
         let bytes = entry::encode(entry)?;
         let reserved = self.log.reserve_for(purpose, bytes.len(), SPACE_WAIT_TIMEOUT);
         let reservation = reserved.map_err(|cause| match cause {
-            DiscError::Busy { .. } => StoreError::DiscBusy(cause.to_string()),
+            DiscError::Busy { .. } | DiscError::Stalled => StoreError::DiscBusy(cause.to_string()),
             cause => failed(cause),
         })?;
         Ok(PendingEntry { journal: self, copies, reservation, bytes, durability })

@@ -3,6 +3,7 @@
 //! [`LocalReplica`] applies commits to this node's store immediately. A replicated group orders them first
 //! and replies later. The layers above work the same way with both.
 
+use std::convert::identity;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -293,7 +294,7 @@ impl Replica for LocalReplica {
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        self.0.result(self.0.commit_logged(commit, Precondition::NONE))
+        self.0.result(self.0.commit_logged(commit, Precondition::NONE), Synced::with_deadline)
     }
 
     fn commit_prepared(
@@ -303,11 +304,11 @@ impl Replica for LocalReplica {
         time_ms: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
-        self.0.result(self.0.commit_one_logged(copy, given, time_ms, op))
+        self.0.result(self.0.commit_one_logged(copy, given, time_ms, op), Synced::with_deadline)
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
-        self.0.result(self.0.change_schema_logged(change))
+        self.0.result(self.0.change_schema_logged(change), identity)
     }
 
     fn build_index(
@@ -316,7 +317,7 @@ impl Replica for LocalReplica {
         index: IndexId,
         job: &SchemaJob,
     ) -> CommitResult<Result<(), StoreError>> {
-        self.0.result(self.0.build_index_logged(table, index, job))
+        self.0.result(self.0.build_index_logged(table, index, job), identity)
     }
 }
 
@@ -396,14 +397,16 @@ impl Store {
         }
     }
 
-    /// Wraps the result of a logged change so that it waits for the log.
+    /// Wraps the result of a logged change so that it waits for the log. `limit` may add a deadline. A schema change
+    /// has none, because its caller would take an error to mean that the log has failed for good.
     fn result<T: 'static>(
         &self,
         answer: Result<(T, Appended), StoreError>,
+        limit: impl FnOnce(Synced) -> Synced,
     ) -> CommitResult<Result<T, StoreError>> {
         match (answer, self.journal()) {
             (Ok((answer, Some((position, durability)))), Some(journal)) => {
-                let synced = journal.acknowledgeable(position, durability);
+                let synced = limit(journal.acknowledgeable(position, durability));
                 CommitResult::Unsynced(Unsynced { answer: Ok(answer), synced, failed: Err })
             }
             (answer, _) => CommitResult::Ready(answer.map(|(answer, _)| answer)),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_api::Alarm;
-use mnemon_disc::volume;
+use mnemon_disc::{STALL_CHECK_INTERVAL, volume};
 use mnemon_links::NodeId;
 use tokio::time::sleep;
 
@@ -19,7 +19,20 @@ const ANNOUNCE_AFTER: Duration = Duration::from_millis(2_500);
 
 impl Health {
     /// Runs until the node stops.
-    pub(crate) async fn announce_stalls(self) {
+    pub(crate) async fn watch_stalls(self) {
+        tokio::join!(biased; self.announce_stalls(), self.fail_stalled_requests());
+    }
+
+    async fn fail_stalled_requests(&self) {
+        loop {
+            sleep(STALL_CHECK_INTERVAL).await;
+            for copy in self.copies.all() {
+                copy.member.check_stall(&self.controller.timing);
+            }
+        }
+    }
+
+    async fn announce_stalls(&self) {
         loop {
             sleep(CHECK_EVERY).await;
             if volume::current().stalled_for() >= ANNOUNCE_AFTER {

@@ -193,6 +193,7 @@ impl Committer {
 
     /// Publishes the result of an executed plan and wakes waiters.
     fn finish(&mut self, plan: Plan) {
+        self.shared.stall.advance();
         let mut state = self.shared.state.lock();
         state.in_flight = 0;
         if plan.sync {
@@ -239,6 +240,7 @@ impl Committer {
             self.shared.disc.create(LOG_MARK, 0).map_err(DiscError::io("create", LOG_MARK))?;
         }
         self.shared.counters.opened_segment();
+        self.shared.stall.advance();
         self.open = Some((name.clone(), spare.file.clone()));
         self.shared.state.lock().placed(*first);
         self.shared.prepare.notify_one();

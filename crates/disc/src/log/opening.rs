@@ -198,6 +198,7 @@ fn assemble(
         crowded: AtomicBool::new(false),
         last_spare: AtomicU64::new(last_spare),
         tail: Mutex::default(),
+        stall: crate::StallWatch::default(),
         written: Progress::new(state.next),
         durable: Progress::new(state.next),
         state: Mutex::new(state),

@@ -16,6 +16,7 @@ use super::tail::Tail;
 use super::worker_run::WorkerKind;
 use crate::disc::Disc;
 use crate::identity::NodeId;
+use crate::stall::StallWatch;
 use crate::time::MonotonicClock;
 
 #[derive(Debug)]
@@ -41,6 +42,8 @@ pub(crate) struct Shared {
     /// The entries that are synced.
     pub(crate) durable: Progress,
     pub(crate) counters: Arc<Counters>,
+    /// The committer's progress.
+    pub(crate) stall: StallWatch,
 }
 
 impl Shared {

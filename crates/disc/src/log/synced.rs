@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::shared::Shared;
 use crate::error::DiscError;
+use crate::stall::{STALL_CHECK_INTERVAL, STALL_INTERVALS};
 
 /// How far the log is written or synced, and the tasks waiting for that position to advance.
 #[derive(Debug)]
@@ -129,11 +130,19 @@ pub struct Synced {
     survives: Survives,
     ticket: Option<u64>,
     was_polled: bool,
+    has_deadline: bool,
 }
 
 impl Synced {
     pub(crate) fn new(shared: Arc<Shared>, sequence: u64, survives: Survives) -> Self {
-        Self { shared, sequence, survives, ticket: None, was_polled: false }
+        Self { shared, sequence, survives, ticket: None, was_polled: false, has_deadline: false }
+    }
+
+    /// Fails with `Timeout` if the disk [stalls](super::Log::check_stall). Unlike after other errors, the log then
+    /// keeps running, and the entry may still become durable.
+    pub fn with_deadline(mut self) -> Self {
+        self.has_deadline = true;
+        self
     }
 
     /// Waits only until the same entry is written to the operating system.
@@ -220,7 +229,14 @@ impl Future for Synced {
             self.was_polled = true;
             std::task::ready!(pin!(tokio::task::yield_now()).poll(context));
         }
-        self.advance(context.waker())
+        match self.advance(context.waker()) {
+            // The waker is registered by now, so a stall that begins later wakes it.
+            Poll::Pending if self.has_deadline && self.shared.stall.is_stalled() => {
+                let waited_ms = (STALL_CHECK_INTERVAL * STALL_INTERVALS).as_secs() * 1_000;
+                Poll::Ready(Err(DiscError::Timeout { waited_ms }))
+            }
+            polled => polled,
+        }
     }
 }
 

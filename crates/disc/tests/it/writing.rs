@@ -86,3 +86,23 @@ fn a_write_during_an_unfinished_sync_leaves_a_valid_log_and_is_synced_later() {
     while opened.committer.step().unwrap() {}
     assert_eq!(recovered(&disc, Fate::Lost).len(), 5);
 }
+
+#[test]
+fn a_stall_fails_waits_with_a_deadline_and_refuses_entries_until_the_committer_continues() {
+    let (disc, mut opened, _) = filled(&[b"first".to_vec()]);
+    let position = append(&opened.log, b"unknown", Durability::Commit).unwrap();
+    let (mut limited, mut patient) =
+        (opened.log.synced(position).with_deadline(), opened.log.synced(position));
+    for _ in 0..mnemon_disc::STALL_INTERVALS {
+        assert!(!opened.log.check_stall() && poll(&mut limited).is_pending());
+    }
+    assert!(opened.log.check_stall());
+    assert!(matches!(poll(&mut limited), Poll::Ready(Err(DiscError::Timeout { .. }))));
+    assert!(matches!(append(&opened.log, b"refused", Durability::Commit), Err(DiscError::Stalled)));
+    assert!(poll(&mut patient).is_pending());
+    opened.committer.step().unwrap();
+    assert!(matches!(poll(&mut patient), Poll::Ready(Ok(()))));
+    append(&opened.log, b"accepted", Durability::Commit).unwrap();
+    opened.committer.step().unwrap();
+    assert_eq!(recovered(&disc, Fate::Lost), [&b"first"[..], b"unknown", b"accepted"]);
+}

@@ -16,7 +16,10 @@ impl Engine {
     /// Applies committed entries and replies to their callers. If `runner` is the async task, stops before an
     /// entry that may be slow to apply.
     pub(super) fn apply_committed(&mut self, runner: Runner) -> Result<(), GroupError> {
-        let mut last = None;
+        let (mut last, is_watched) = (None, runner == Runner::Thread && !self.unapplied.is_empty());
+        if is_watched {
+            self.context.shared.stall.set_working(false);
+        }
         while let Some(entry) = self.unapplied.pop_front() {
             if !self.apply(&entry, runner)? {
                 self.unapplied.push_front(entry);
@@ -31,6 +34,9 @@ impl Engine {
             self.open_requested_snapshots(entry.index);
             debug_assert!(last.is_none_or(|last| entry.index == last + 1), "entries are applied in order");
             last = Some(entry.index);
+        }
+        if is_watched {
+            self.context.shared.stall.set_working(true);
         }
         let Some(last) = last else { return Ok(()) };
         self.check_proposed()?;

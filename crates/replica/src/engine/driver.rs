@@ -153,6 +153,7 @@ impl Driver {
     fn serve(&self, state: &mut MutexGuard<'_, State>, inbox: &Receiver<Input>) -> Result<(), GroupError> {
         let (mut first, mut next_tick_ms) = (None, None);
         while let State::Running(engine) = &mut **state {
+            engine.context.shared.stall.set_working(true);
             engine.apply_committed(Runner::Thread)?;
             if let Some(work) = engine.postponed.take() {
                 engine.process_ready(work)?;
@@ -179,6 +180,7 @@ impl Driver {
             let until_ms =
                 next_tick_ms.into_iter().chain(engine.next_send_ms()).chain(engine.hold_deadline_ms()).min();
             let wait_ms = until_ms.map_or(MAX_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
+            engine.context.shared.stall.set_working(false);
             first = match MutexGuard::unlocked(state, || inbox.recv_timeout(Duration::from_millis(wait_ms))) {
                 Ok(input) => Some(input),
                 Err(RecvTimeoutError::Timeout) => until_ms.is_none().then_some(Input::CheckForWork),

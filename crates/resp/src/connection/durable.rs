@@ -15,7 +15,7 @@ use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Waits until everything the session has accessed since the last call is as durable as its tables require. If the
-    /// disk fails, the replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
+    /// disk fails or stalls, the replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
     /// if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
         let mut waited = match self.write_mark.advance(&self.host.catalog) {
@@ -32,8 +32,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.timer.end_unsynced(took, &self.session, self.place.stats(), &self.bounds);
         }
         let Err(cause) = waited else { return Ok(true) };
-        tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
-            were synced; closing its connection");
+        // A stall is logged once for all clients.
+        if !cause.is_retryable() {
+            tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
+                were synced; closing its connection");
+        }
         self.output.discard_from(first);
         let text = format!(
             "-OUTCOMEUNKNOWN the disk failed before the commands were synced: {cause}; check whether they \

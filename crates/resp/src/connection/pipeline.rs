@@ -18,13 +18,19 @@ use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::command;
 use crate::protocol::Progress;
-use crate::session::{CatchUpFuture, Execution, Started, may_change_data};
+use crate::session::{CatchUpFuture, Execution, PendingReply, Started, may_change_data};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
 pub(super) struct InFlightReply {
     pub(super) answering: Started,
     pub(super) slow: Option<PendingTiming>,
+}
+
+impl InFlightReply {
+    pub(super) fn pending(answering: PendingReply, slow: Option<PendingTiming>) -> Self {
+        Self { answering: Either::Right(answering), slow }
+    }
 }
 
 /// Why no further command was started.

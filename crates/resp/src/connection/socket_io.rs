@@ -81,7 +81,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let polled = Pin::new(&mut self.stream).poll_read(context, &mut room);
         let count = room.filled().len();
         self.input.arrived(count);
-        self.session.require_fresh_rows();
+        if count > 0 {
+            self.session.require_fresh_rows();
+        }
         self.record_buffer_size();
         ready!(polled)?;
         ThreadStats::count(&self.stats().bytes_in, count as u64);

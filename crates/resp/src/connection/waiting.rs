@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mnemon_platform::waits::WaitMeter;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 use super::Connection;
 use super::command_timer::{CommandTimer, PendingTiming};
@@ -57,7 +58,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let may_abandon = is_last && COMMANDS.get(self.session.last_command().0).is_some_and(is_search);
         let answer: Answer = self.wait(answering, may_abandon).await?;
         self.timer.end_later(slow, &self.session, &answer, self.stats(), &self.bounds);
+        self.has_outage |= answer.is_outage();
         self.deliver(answer).await
+    }
+
+    /// Whether the client has closed the connection during a long wait that began at `began` and has failed. Its
+    /// remaining commands must then be dropped, because it has probably sent them again on another connection.
+    pub(super) async fn has_given_up(&mut self, began: Instant) -> io::Result<bool> {
+        while began.elapsed() >= ABANDON_AFTER && self.input.unread().len() < READ_WHILE_WAITING {
+            match poll_fn(|context| Poll::Ready(self.poll_read(context, 1))).await? {
+                Poll::Ready(0) => return Ok(true),
+                Poll::Ready(_) => {}
+                Poll::Pending => break,
+            }
+        }
+        Ok(false)
     }
 
     /// Awaits a future, and flushes earlier replies if it takes long.

@@ -178,6 +178,7 @@ fn start_batch(call: &CommandCall, table: &Arc<Table>, tracked: Option<TrackedCa
 async fn finish(call: &CommandCall, table: &Table, started: Started) -> Answer {
     let answer = unless_moved(call, table, started.await);
     if needs_sync(table)
+        && !matches!(answer.outcome(), Outcome::Rejected(_))
         && let Err(refused) = call.caller.host.catalog.own_is_synced().await
     {
         return Answer::refused(&refused);

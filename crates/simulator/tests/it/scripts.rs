@@ -87,6 +87,11 @@ fn a_node_with_a_hung_disk_is_unready_failed_over_and_can_be_stopped() {
 }
 
 #[test]
+fn requests_on_a_hung_disk_time_out_and_refused_ones_are_never_applied() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StalledRequests);
+}
+
+#[test]
 fn a_stopping_node_leaves_no_rows_of_other_tables_locked() {
     // The stop must fall between a preparation and its decision.
     for seed in 1..=3 {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_store::Synced;
+use mnemon_store::{StoreError, Synced};
 
 use super::Catalog;
 use crate::error::TableError;
@@ -61,10 +61,10 @@ impl Catalog {
     }
 
     /// Returns the log sync to await before showing the current state to a client. Returns `None` if all
-    /// commits that require a sync are already durable.
+    /// commits that require a sync are already durable. The wait fails if the disk stalls.
     #[must_use]
     pub fn unsynced(&self) -> Option<Synced> {
-        self.store().unsynced()
+        self.store().unsynced().map(Synced::with_deadline)
     }
 
     /// Makes all commits so far durable, regardless of their tables' durability setting. Blocking.
@@ -81,12 +81,13 @@ impl Catalog {
         self.store().is_log_well()
     }
 
-    /// Waits until all writes to this node's local disk tables are synced.
+    /// Awaits [`unsynced`](Self::unsynced).
     ///
     /// # Errors
-    /// `DiscFull`, `Store`.
+    /// `OutcomeUnknown`.
     pub async fn own_is_synced(&self) -> Result<(), TableError> {
-        self.local.own_is_synced().await
+        let Some(synced) = self.unsynced() else { return Ok(()) };
+        synced.await.map_err(|cause| StoreError::unsynced(&cause).into())
     }
 }
 
