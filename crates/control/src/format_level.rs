@@ -84,6 +84,8 @@ impl FormatLevel {
     pub const PROTECTED_TABLES: Self = Self(18);
     /// Adds the settings that a cluster stores for all its nodes, such as the default placement.
     pub const SAFE_DEFAULTS: Self = Self(19);
+    /// Adds subscriptions whose events have keys and no values.
+    pub const KEY_EVENTS: Self = Self(19);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);

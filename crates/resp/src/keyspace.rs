@@ -92,7 +92,7 @@ impl Host {
             }
             let table = self.catalog.get(&format!("db{database}"));
             // If subscribing fails, it is retried later.
-            if let Ok(subscription) = table.and_then(|table| table.subscribe(Detail::Detailed, Some(QUEUE))) {
+            if let Ok(subscription) = table.and_then(|table| table.subscribe(Detail::Keys, Some(QUEUE))) {
                 following.databases.insert(database);
                 following.new.push(Follower { database, epoch, subscription, is_late });
             }
@@ -104,7 +104,11 @@ impl Host {
         if matches!(event, Event::Lagged) {
             self.channels().deliver(Kind::Channel, format!("__keyevent@{database}__:lagged").as_bytes(), b"");
         }
-        naming::each(event, |class, name, key| {
+        let Event::Key { key, change, .. } = event else {
+            // Redis also sends no notification when a database is flushed or swapped.
+            return;
+        };
+        naming::each(*change, |class, name| {
             if !events.has(class) {
                 return;
             }

@@ -21,7 +21,7 @@ use crate::commit::{Applied, Check, Commit, TableOp};
 use crate::copy::TableReplica;
 use crate::disc_only::{DiscOnlyRows, LoadedKey};
 use crate::error::StoreError;
-use crate::event::{Change, TableId};
+use crate::event::{Change, Reporting, TableId};
 use crate::index::Index;
 use crate::journal::{Appended, PendingEntry, purpose_of};
 use crate::large::LargeRows;
@@ -457,10 +457,10 @@ impl LockSet<'_, '_> {
             return Ok(self.clear(location.copy, context, cleared));
         };
         let at = HashedKey { hash: location.hash, key };
-        let subscribed = context.report_all || copy.is_subscribed();
+        let reporting = if context.report_all { Reporting::Rows } else { copy.reporting() };
         let indexes = self.indexes.get_mut(location.copy).map(|all| &mut **all).unwrap_or_default();
         match self.shards.get_mut(location.copy, location.shard) {
-            Some(shard) => apply(&mut RowGuard { copy, shard, indexes, at, context, subscribed }, &op.op),
+            Some(shard) => apply(&mut RowGuard { copy, shard, indexes, at, context, reporting }, &op.op),
             // The shard is only read-locked, so the operation is a read.
             None => Ok(self.read(op, location, context.now_ms)),
         }

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use crossbeam_utils::CachePadded;
@@ -15,7 +15,7 @@ use crate::config::Counters;
 use crate::disc_only::DiscOnlyTable;
 use crate::durability::{AtomicDurability, Durability};
 use crate::error::StoreError;
-use crate::event::TableId;
+use crate::event::{Reporting, TableId};
 use crate::eviction::{Bounds, Policy};
 use crate::freeing;
 use crate::gate::Gate;
@@ -83,8 +83,8 @@ pub struct TableReplica {
     indexes: ArcSwap<Vec<Arc<Index>>>,
     /// Whether any index exists. Most tables have none, and this flag is cheaper to read than the list.
     has_indexes: AtomicBool,
-    /// Whether commits must report their changes.
-    pub(crate) subscribed: AtomicBool,
+    /// The [`Reporting`] of commits.
+    pub(crate) reporting: AtomicU8,
     pub(crate) schema_version: AtomicU64,
     /// The clock at which a schema change created the replica, or 0 if it was loaded.
     pub(crate) created_at_clock: AtomicU64,
@@ -153,7 +153,7 @@ impl TableReplica {
             hasher,
             indexes: ArcSwap::default(),
             has_indexes: AtomicBool::new(false),
-            subscribed: AtomicBool::new(false),
+            reporting: AtomicU8::new(Reporting::Off as u8),
             schema_version: AtomicU64::new(0),
             created_at_clock: AtomicU64::new(0),
             gate: Gate::new(counters.closed.clone()),
@@ -289,7 +289,18 @@ impl TableReplica {
     /// Whether commits report their changes.
     #[must_use]
     pub fn is_subscribed(&self) -> bool {
-        self.subscribed.load(Ordering::SeqCst)
+        self.reporting() != Reporting::Off
+    }
+
+    /// How much commits report.
+    #[must_use]
+    #[inline]
+    pub fn reporting(&self) -> Reporting {
+        match self.reporting.load(Ordering::SeqCst) {
+            0 => Reporting::Off,
+            1 => Reporting::Keys,
+            _ => Reporting::Rows,
+        }
     }
 
     /// Returns the indexes that are fully built.
@@ -458,7 +469,8 @@ impl Drop for TableReplica {
     fn drop(&mut self) {
         let rows = self.shards.iter_mut().map(|shard| shard.get_mut().len()).sum();
         if self.disc_table.is_none() && freeing::is_large(rows) {
-            freeing::free((std::mem::take(&mut self.shards), std::mem::take(&mut self.indexes)));
+            let bytes = self.shards.iter_mut().map(|shard| shard.get_mut().bytes()).sum();
+            freeing::free((std::mem::take(&mut self.shards), std::mem::take(&mut self.indexes)), bytes);
         }
     }
 }

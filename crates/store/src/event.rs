@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::key_change::KeyChange;
 use crate::row::Row;
 
 /// A table's ID, which is unique on its node. A group repeats an ID only for a database, or after 2¹⁹ tables.
@@ -21,6 +22,17 @@ pub enum Cause {
     Evicted,
     /// The whole table was cleared.
     Clear,
+}
+
+/// How much commits report about the changes of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reporting {
+    /// Nothing.
+    Off,
+    /// A change of a row may be reported as [`Change::Key`].
+    Keys,
+    /// Every change has its rows or fields. A write then copies a string instead of changing it in place.
+    Rows,
 }
 
 /// A field of a hash and its new value, or `None` if it was removed.
@@ -50,6 +62,15 @@ pub enum Change {
         /// The fields.
         fields: Vec<FieldChange>,
     },
+    /// A row changed in a table that reports only keys.
+    Key {
+        /// Its table.
+        table: TableId,
+        /// Its key.
+        key: Box<[u8]>,
+        /// The kind of change.
+        change: KeyChange,
+    },
     /// The rows of two tables were swapped.
     Swapped {
         /// The first table.
@@ -77,6 +98,7 @@ impl Change {
         match self {
             Self::Row { table, .. }
             | Self::Fields { table, .. }
+            | Self::Key { table, .. }
             | Self::Swapped { table, .. }
             | Self::Cleared { table } => *table,
         }

@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 /// a millisecond.
 const BACKGROUND_FREE_MIN: usize = 10_000;
 
+/// Once values of this size are waiting, callers free their own, which slows them down to the rate of freeing.
+const WAITING_BYTES_MAX: usize = 1 << 30;
+
 thread_local! {
     /// Set while this thread frees queued values, so that nested large values are freed inline.
     static IS_FREEING: Cell<bool> = const { Cell::new(false) };
@@ -28,22 +31,51 @@ pub(crate) fn is_large(parts: usize) -> bool {
 }
 
 /// Values waiting to be freed. Like the allocator, the queue is process-wide.
-static WAITING: Mutex<Waiting> = Mutex::new(Waiting { garbage: VecDeque::new(), has_thread: false });
+static WAITING: Mutex<Waiting> = Mutex::new(Waiting::EMPTY);
 
 struct Waiting {
-    garbage: VecDeque<Box<dyn Send>>,
+    /// Each value with its size.
+    garbage: VecDeque<(Box<dyn Send>, usize)>,
+    bytes: usize,
     /// Whether a thread is draining the queue. It exits when the queue is empty.
     has_thread: bool,
 }
 
-/// Frees a large value in the background, or inline if no thread can be spawned. Simulated processes also
-/// free inline, because they would share the queue.
+impl Waiting {
+    const EMPTY: Self = Self { garbage: VecDeque::new(), bytes: 0, has_thread: false };
+
+    /// Queues a value, or returns it if the queue is full.
+    fn push(&mut self, garbage: Box<dyn Send>, bytes: usize) -> Option<Box<dyn Send>> {
+        if self.bytes >= WAITING_BYTES_MAX {
+            return Some(garbage);
+        }
+        self.bytes += bytes;
+        self.garbage.push_back((garbage, bytes));
+        None
+    }
+
+    fn pop(&mut self) -> Option<Box<dyn Send>> {
+        let next = self.garbage.pop_front();
+        self.has_thread = next.is_some();
+        let (garbage, bytes) = next?;
+        self.bytes -= bytes;
+        Some(garbage)
+    }
+}
+
+/// Frees a large value in the background, or inline if the queue is full or no thread can be spawned. Simulated
+/// processes also free inline, because they would share the queue.
 #[cold]
-pub(crate) fn free(garbage: impl Send + 'static) {
+pub(crate) fn free(garbage: impl Send + 'static, bytes: usize) {
     #[cfg(test)]
     HANDED_OFF.set(HANDED_OFF.get() + 1);
     let mut waiting = WAITING.lock();
-    waiting.garbage.push_back(Box::new(garbage));
+    if let Some(garbage) = waiting.push(Box::new(garbage), bytes) {
+        drop(waiting);
+        let before = IS_FREEING.replace(true);
+        drop(garbage);
+        return IS_FREEING.set(before);
+    }
     if !std::mem::replace(&mut waiting.has_thread, true) {
         drop(waiting);
         if mnemon_platform::is_simulated() || mnemon_platform::thread::spawn("free-rows", free_all).is_err() {
@@ -61,10 +93,7 @@ fn free_all() {
 }
 
 fn next() -> Option<Box<dyn Send>> {
-    let mut waiting = WAITING.lock();
-    let next = waiting.garbage.pop_front();
-    waiting.has_thread = next.is_some();
-    next
+    WAITING.lock().pop()
 }
 
 #[cfg(test)]
@@ -121,5 +150,13 @@ mod tests {
             store.drop_copy(TableId(1)).unwrap();
             assert_eq!(left(|| drop(copy)), left_to_others, "{rows} rows dropped");
         }
+    }
+
+    #[test]
+    fn a_full_queue_leaves_values_to_their_callers() {
+        let mut waiting = Waiting::EMPTY;
+        assert!(waiting.push(Box::new(()), 2 * WAITING_BYTES_MAX).is_none());
+        assert!(waiting.push(Box::new(()), 1).is_some());
+        assert!(waiting.pop().is_some() && waiting.push(Box::new(()), 1).is_none());
     }
 }

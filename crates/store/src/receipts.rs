@@ -14,13 +14,15 @@ use smallvec::SmallVec;
 
 use crate::commit::{Check, Commit};
 use crate::event::TableId;
-use crate::op::{OpError, Outcome};
+use crate::op::{Entry, OpError, Outcome};
 use crate::row::Row;
 use crate::store::Store;
 use crate::two_phase::TransactionId;
 
 /// How long a receipt is kept, unless its slot is reused. This exceeds the default deadline of a request.
 const RETENTION: Duration = Duration::from_secs(15);
+/// Beyond this size, the receipts of the oldest messages are deleted early.
+const BYTES_MAX: usize = 64 << 20;
 
 /// Identifies one call in a message from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +77,31 @@ impl Receipt {
         let rows = commit.checks.iter().filter_map(read).collect();
         Self { time_ms: commit.time_ms, reply: reply.clone(), rows, outcomes: SmallVec::new() }
     }
+
+    /// Estimates the memory that the receipt retains.
+    fn bytes(&self) -> usize {
+        let reply = if let ReplySource::Stored(reply) = &self.reply { reply.len() } else { 0 };
+        let rows =
+            self.rows.iter().map(|(_, key, row)| key.len() + row.as_ref().map_or(0, Row::unshared_memory));
+        let outcomes = self.outcomes.iter().flatten().map(outcome_bytes);
+        size_of::<Self>() + reply + rows.chain(outcomes).sum::<usize>()
+    }
+}
+
+fn outcome_bytes(outcome: &Outcome) -> usize {
+    let elements = |all: &[Box<[u8]>]| all.iter().map(|one| size_of_val(one) + one.len()).sum::<usize>();
+    let entries =
+        |all: &[Entry]| all.iter().flat_map(|(_, fields)| fields).map(|of| elements(of)).sum::<usize>();
+    size_of::<Outcome>()
+        + match outcome {
+            Outcome::Row(Some(row)) | Outcome::Put { old: Some(row), .. } => row.unshared_memory(),
+            Outcome::Removed(Some(row)) => row.memory(),
+            Outcome::Elements(Some(all)) => elements(all),
+            Outcome::Members(all) => all.iter().map(|one| size_of_val(one) + one.0.len()).sum(),
+            Outcome::Entries(all) => entries(all),
+            Outcome::Claimed(claimed) => entries(&claimed.entries),
+            _ => 0,
+        }
 }
 
 /// A replica's receipts. All times are readings of [`mnemon_platform::since_boot`].
@@ -87,6 +114,35 @@ struct State {
     slots: BTreeMap<(u64, u32), Message>,
     /// No receipt that a sender may still need is missing for messages sent after this time.
     complete_since: Duration,
+    /// The size of all receipts.
+    bytes: usize,
+}
+
+impl State {
+    /// Removes the messages that were first applied before `limit`.
+    fn remove_before(&mut self, limit: Duration) -> Vec<Message> {
+        self.complete_since = self.complete_since.max(limit);
+        let removed = self.slots.extract_if(.., |_, of| of.first_applied_at < limit);
+        let removed = Vec::from_iter(removed.map(|(_, message)| message));
+        self.bytes -= removed.iter().map(|message| message.bytes).sum::<usize>();
+        removed
+    }
+
+    /// Removes the oldest messages until half the limit is free, but not the newest one.
+    #[cold]
+    fn remove_oldest(&mut self) -> Vec<Message> {
+        let mut sizes = Vec::from_iter(self.slots.values().map(|of| (of.first_applied_at, of.bytes)));
+        sizes.sort_unstable();
+        let (mut left, mut limit) = (self.bytes, Duration::ZERO);
+        for (applied_at, bytes) in sizes {
+            limit = applied_at;
+            if left <= BYTES_MAX / 2 {
+                break;
+            }
+            left -= bytes;
+        }
+        self.remove_before(limit)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -94,28 +150,38 @@ struct Message {
     number: u64,
     first_applied_at: Duration,
     calls: Vec<(u16, Receipt)>,
+    bytes: usize,
 }
 
 impl Default for Receipts {
     fn default() -> Self {
-        Self(Mutex::new(State { slots: BTreeMap::new(), complete_since: mnemon_platform::since_boot() }))
+        let complete_since = mnemon_platform::since_boot();
+        Self(Mutex::new(State { slots: BTreeMap::new(), complete_since, bytes: 0 }))
     }
 }
 
 impl Receipts {
     /// Records an applied request.
     pub fn insert(&self, id: RequestId, receipt: Receipt) {
-        let mut state = self.0.lock();
+        let (bytes, mut locked) = (receipt.bytes(), self.0.lock());
+        let state = &mut *locked;
         let latest = state.slots.entry((id.message.coordinator, id.slot)).or_default();
         if latest.number < id.message.number {
             latest.number = id.message.number;
             latest.calls.clear();
+            state.bytes -= std::mem::take(&mut latest.bytes);
         }
         if latest.calls.is_empty() {
             latest.first_applied_at = mnemon_platform::since_boot();
         }
         if latest.number == id.message.number {
             latest.calls.push((id.call, receipt));
+            latest.bytes += bytes;
+            state.bytes += bytes;
+        }
+        if state.bytes > BYTES_MAX {
+            let removed = state.remove_oldest();
+            drop((locked, removed));
         }
     }
 
@@ -140,9 +206,8 @@ impl Receipts {
 
     /// Deletes the receipts that are too old at `now`.
     pub fn expire(&self, now: Duration) {
-        let (mut state, limit) = (self.0.lock(), now.saturating_sub(RETENTION));
-        state.complete_since = state.complete_since.max(limit);
-        let expired = Vec::from_iter(state.slots.extract_if(.., |_, of| of.first_applied_at < limit));
+        let mut state = self.0.lock();
+        let expired = state.remove_before(now.saturating_sub(RETENTION));
         // Receipts may hold the last references to large rows, so unlock first.
         drop((state, expired));
     }
@@ -178,5 +243,18 @@ mod tests {
         assert!(receipts.find(request).is_ok());
         receipts.expire(before + 1_000 * RETENTION);
         assert_eq!(receipts.find(request).err(), Some(Duration::ZERO));
+    }
+
+    #[test]
+    fn large_receipts_displace_the_oldest_and_shorten_the_complete_period() {
+        let (receipts, row) = (Receipts::default(), Row::bytes(1, None, b"k", &vec![0; BYTES_MAX / 64]));
+        let mut after_first = None;
+        for slot in 0..100 {
+            receipts.insert(id(1, slot, 0), Receipt::of_write(1, Ok(Outcome::Removed(Some(row.clone())))));
+            after_first.get_or_insert_with(mnemon_platform::since_boot);
+        }
+        assert!(receipts.find(id(1, 0, 0)).is_err() && receipts.find(id(1, 99, 0)).is_ok());
+        let state = receipts.0.lock();
+        assert!(state.slots.len() < 64 && Some(state.complete_since) >= after_first);
     }
 }

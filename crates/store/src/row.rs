@@ -180,6 +180,14 @@ impl Row {
         OVERHEAD + self.0.payload().len() + self.as_collection().map_or(0, |c| c.memory())
     }
 
+    /// Estimates the memory that a reference to this version retains while the row is edited. The versions of a
+    /// collection share all but a few pages.
+    #[must_use]
+    pub fn unshared_memory(&self) -> usize {
+        const PAGES_BYTES: usize = 16 << 10;
+        OVERHEAD + self.0.payload().len() + self.as_collection().map_or(0, |c| c.memory().min(PAGES_BYTES))
+    }
+
     /// Overwrites the value in place with one of the same length. Does nothing and returns `false` if the row
     /// is shared, so that no reader, snapshot or event sees it change.
     pub(crate) fn overwrite(&mut self, version: u64, body: &[u8]) -> bool {

@@ -8,8 +8,9 @@ use smallvec::SmallVec;
 
 use crate::collection::Collection;
 use crate::copy::TableReplica;
-use crate::event::{Cause, Change, FieldChange};
+use crate::event::{Cause, Change, FieldChange, Reporting};
 use crate::index::{self, Index};
+use crate::key_change::{Edit, KeyChange, Outline};
 use crate::kind::Kind;
 use crate::large::{self, LargeRows};
 use crate::op::Op;
@@ -56,7 +57,7 @@ pub(crate) struct RowGuard<'c, 'g> {
     pub(crate) indexes: &'c mut [LockedIndex<'g>],
     pub(crate) at: HashedKey<'c>,
     pub(crate) context: &'c mut CommitContext,
-    pub(crate) subscribed: bool,
+    pub(crate) reporting: Reporting,
 }
 
 impl RowSlot for RowGuard<'_, '_> {
@@ -77,7 +78,7 @@ impl RowSlot for RowGuard<'_, '_> {
     }
 
     fn is_subscribed(&self) -> bool {
-        self.subscribed
+        self.reporting != Reporting::Off
     }
 
     fn record_access(&self, row: &Row) {
@@ -109,7 +110,7 @@ impl RowSlot for RowGuard<'_, '_> {
     /// Whether a write can skip reading the old row: the table is not a bag and has no indexes or
     /// subscribers.
     fn is_plain_set(&self) -> bool {
-        self.copy.spec().kind != Kind::Bag && !self.subscribed && self.indexes.is_empty()
+        self.copy.spec().kind != Kind::Bag && !self.is_subscribed() && self.indexes.is_empty()
     }
 
     fn row(&self) -> Option<&Row> {
@@ -119,12 +120,18 @@ impl RowSlot for RowGuard<'_, '_> {
     /// Returns the row if its bytes may be modified in place: no index or subscriber depends on it, no open
     /// snapshot can see it, and it has no expiry.
     fn row_in_place(&mut self) -> Option<&mut Row> {
-        if !self.is_plain_set() {
+        if self.kind() == Kind::Bag || self.needs_rows() {
             return None;
         }
         let seen_up_to = self.context.keeping.map_or(0, |keeping| keeping.seen_up_to);
         let row = self.shard.rows.rows.get_mut(self.at)?;
         (row.version() > seen_up_to && row.expires_at().is_none()).then_some(row)
+    }
+
+    fn report_altered(&mut self) {
+        if self.is_subscribed() {
+            self.report_key(KeyChange::Edited(Edit::Bytes));
+        }
     }
 
     /// Writes a byte value, in place if possible. That avoids allocating a row and touching a cold cache
@@ -144,6 +151,7 @@ impl RowSlot for RowGuard<'_, '_> {
             if copy.is_bounded() {
                 row.record_read();
             }
+            self.report_altered();
         } else {
             let old = self.put(Row::bytes(version, expires_at, self.at.key, body));
             self.free(old);
@@ -164,7 +172,7 @@ impl RowSlot for RowGuard<'_, '_> {
     }
 
     fn put(&mut self, row: Row) -> Option<Row> {
-        let watched = (self.subscribed || !self.indexes.is_empty()).then(|| row.clone());
+        let watched = (self.is_subscribed() || !self.indexes.is_empty()).then(|| row.clone());
         let before = self.shard.bytes();
         let old = self.shard.put(self.at, row, self.context.keeping);
         self.count(i64::from(old.is_none()), before);
@@ -192,14 +200,58 @@ impl RowSlot for RowGuard<'_, '_> {
         change: impl FnOnce(&mut Collection) -> R,
         fields: impl FnOnce() -> Vec<FieldChange>,
     ) -> R {
-        let change = match self.change_in_place(|_| true, change) {
+        let reports_keys = self.reporting == Reporting::Keys;
+        let existed = reports_keys && self.row().is_some();
+        let (mut is_hash, mut edit) = (false, None);
+        let result = self.edit_collection(empty, |value| {
+            let before = existed.then(|| Outline::of(value));
+            let result = change(value);
+            is_hash = matches!(value, Collection::Hash(_));
+            edit = if reports_keys { KeyChange::of_edit(before, value) } else { None };
+            result
+        });
+        if is_hash && self.is_subscribed() {
+            self.report_fields(fields());
+        } else if let Some(edit) = edit {
+            self.report_key(edit);
+        }
+        result
+    }
+
+    fn change_in_place<R, F>(
+        &mut self,
+        is_wanted: impl FnOnce(&Collection) -> bool,
+        change: F,
+    ) -> Result<R, F>
+    where
+        F: FnOnce(&mut Collection) -> R,
+    {
+        if self.is_subscribed() { Err(change) } else { self.edit_in_place(is_wanted, change) }
+    }
+}
+
+impl RowGuard<'_, '_> {
+    /// Whether an index or a subscriber needs the row before and after each change.
+    #[inline]
+    fn needs_rows(&self) -> bool {
+        self.reporting == Reporting::Rows || !self.indexes.is_empty()
+    }
+
+    /// Modifies the row's collection, and reports the change if subscribers need it as whole rows.
+    fn edit_collection<R>(
+        &mut self,
+        empty: impl FnOnce() -> Collection,
+        change: impl FnOnce(&mut Collection) -> R,
+    ) -> R {
+        let reports_rows = self.reporting == Reporting::Rows;
+        let change = match self.edit_in_place(|_| true, change) {
             Ok(result) => return result,
             Err(change) => change,
         };
         let present = self.row().and_then(Row::as_collection);
         let is_reported_whole = present.is_some_and(|present| !matches!(**present, Collection::Hash(_)));
         let is_seen = self.row().is_some_and(|row| self.context.is_seen(row.version()));
-        let needs_old = is_seen || !self.indexes.is_empty() || (self.subscribed && is_reported_whole);
+        let needs_old = is_seen || !self.indexes.is_empty() || (reports_rows && is_reported_whole);
         let expires_at = self.row().and_then(Row::expires_at);
         let before = self.shard.bytes();
         let old = if needs_old { self.row().cloned() } else { self.shard.take(self.at) };
@@ -219,31 +271,19 @@ impl RowSlot for RowGuard<'_, '_> {
         }
         self.count(i64::from(new.is_some()) - i64::from(existed), before);
         self.reindex(kept.as_ref(), new.as_ref());
-        if self.subscribed && is_hash {
-            let (table, fields) = (self.copy.id(), fields());
-            // A change to expiry times alone is not reported.
-            if !fields.is_empty() {
-                self.context.changes.push(Change::Fields { table, key: self.at.key.into(), fields });
-            }
-        } else if new.is_some() {
-            self.report(Cause::Write, kept.as_ref(), new);
-        } else {
-            self.report(Cause::Delete, kept.as_ref(), None);
+        if reports_rows && !is_hash {
+            self.report(if new.is_some() { Cause::Write } else { Cause::Delete }, kept.as_ref(), new);
         }
         result
     }
 
     /// Modifies the row's collection in place if `is_wanted` accepts it, no index or subscriber depends on
     /// it, and it is not shared. This avoids building a new row for each field change.
-    fn change_in_place<R, F>(
-        &mut self,
-        is_wanted: impl FnOnce(&Collection) -> bool,
-        change: F,
-    ) -> Result<R, F>
+    fn edit_in_place<R, F>(&mut self, is_wanted: impl FnOnce(&Collection) -> bool, change: F) -> Result<R, F>
     where
         F: FnOnce(&mut Collection) -> R,
     {
-        if self.subscribed || !self.indexes.is_empty() {
+        if self.needs_rows() {
             return Err(change);
         }
         let before = self.shard.bytes();
@@ -257,9 +297,7 @@ impl RowSlot for RowGuard<'_, '_> {
         self.count(-i64::from(is_empty), before);
         Ok(result)
     }
-}
 
-impl RowGuard<'_, '_> {
     /// Wakes the blocked consumers of a stream that was removed or replaced, because their groups are gone.
     #[inline]
     fn wake_consumers(&self, old: Option<&Row>) {
@@ -280,9 +318,29 @@ impl RowGuard<'_, '_> {
     }
 
     fn report(&mut self, cause: Cause, old: Option<&Row>, new: Option<Row>) {
-        if self.subscribed {
+        if self.reporting == Reporting::Rows {
             let table = self.copy.id();
             self.context.changes.push(Change::Row { table, cause, old: old.cloned(), new });
+        } else if self.reporting == Reporting::Keys
+            && let Some((_, change)) = KeyChange::of_rows(cause, old, new.as_ref())
+        {
+            self.report_key(change);
         }
+    }
+
+    fn report_fields(&mut self, fields: Vec<FieldChange>) {
+        // A change to expiry times alone is not reported.
+        if fields.is_empty() {
+            return;
+        }
+        if self.reporting == Reporting::Keys {
+            return self.report_key(KeyChange::of_fields(&fields));
+        }
+        self.context.changes.push(Change::Fields { table: self.copy.id(), key: self.at.key.into(), fields });
+    }
+
+    #[cold]
+    fn report_key(&mut self, change: KeyChange) {
+        self.context.changes.push(Change::Key { table: self.copy.id(), key: self.at.key.into(), change });
     }
 }

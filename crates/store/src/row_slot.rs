@@ -24,7 +24,7 @@ pub(crate) trait RowSlot {
     /// The row, even if it has expired.
     fn row(&self) -> Option<&Row>;
 
-    /// The row, if its bytes may be changed in place.
+    /// The row, if its bytes may be changed in place. A change must be followed by [`Self::report_altered`].
     fn row_in_place(&mut self) -> Option<&mut Row>;
 
     /// Writes a row and returns the one that it replaces.
@@ -45,8 +45,8 @@ pub(crate) trait RowSlot {
         fields: impl FnOnce() -> Vec<FieldChange>,
     ) -> R;
 
-    /// Changes the row's collection in place if `is_wanted` accepts it and that is possible. Otherwise
-    /// returns `change` unused.
+    /// Changes the row's collection in place if `is_wanted` accepts it, that is possible, and changes are not
+    /// reported. Otherwise returns `change` unused.
     fn change_in_place<R, F>(
         &mut self,
         _is_wanted: impl FnOnce(&Collection) -> bool,
@@ -81,8 +81,15 @@ pub(crate) trait RowSlot {
     /// that is not possible; the caller then writes the whole value.
     fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
         let version = self.version();
-        self.row_in_place().is_some_and(|row| row.alter(version, change))
+        let is_altered = self.row_in_place().is_some_and(|row| row.alter(version, change));
+        if is_altered {
+            self.report_altered();
+        }
+        is_altered
     }
+
+    /// Reports that the row's bytes were changed in place.
+    fn report_altered(&mut self) {}
 
     /// Writes a value of plain bytes.
     fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {

@@ -34,6 +34,7 @@ pub(crate) struct ClearedShard {
     rows: Option<Rows>,
     #[allow(dead_code, reason = "held only to be dropped later")]
     expiry: ExpiryQueue,
+    bytes: usize,
 }
 
 impl ClearedShard {
@@ -41,12 +42,13 @@ impl ClearedShard {
     pub(crate) fn free(cleared: Vec<Self>) {
         let rows = cleared.iter().filter_map(|shard| shard.rows.as_ref()).map(Rows::len).sum();
         if freeing::is_large(rows) {
-            freeing::free(cleared);
+            let bytes = cleared.iter().map(|shard| shard.bytes).sum();
+            freeing::free(cleared, bytes);
         }
     }
 
     pub(crate) fn of_index(rows: Option<Rows>) -> Self {
-        Self { rows, expiry: ExpiryQueue::default() }
+        Self { rows, expiry: ExpiryQueue::default(), bytes: 0 }
     }
 }
 
@@ -242,7 +244,7 @@ impl Shard {
             policy.clear();
             self.pending_victims = 0;
         }
-        ClearedShard { rows: self.rows.clear(keeping, version, bytes), expiry: self.expiry.take() }
+        ClearedShard { rows: self.rows.clear(keeping, version, bytes), expiry: self.expiry.take(), bytes }
     }
 
     /// Swaps the contents of two shards. This counts as a deletion of every key, so earlier reads that found

@@ -11,7 +11,7 @@ use crate::config::{Counters, StoreConfig};
 use crate::copy::{TableOptions, TableReplica};
 use crate::disc_only::{OpenedTree, WriteBuffer};
 use crate::error::StoreError;
-use crate::event::{Batch, Change, Sink, TableId};
+use crate::event::{Batch, Change, Reporting, Sink, TableId};
 use crate::hash_rows::Hasher;
 use crate::journal::{Appended, Journal};
 use crate::op::{Op, Outcome};
@@ -413,10 +413,11 @@ impl Store {
         }
     }
 
-    /// Starts or stops reporting a table's changes. Returns the clock after which every commit is reported. All commits
+    /// Sets how a table's changes are reported. Returns the clock after which every commit reports them so. All commits
     /// up to it have been applied, and all commits that started earlier have finished.
-    pub fn set_subscribed(&self, copy: &TableReplica, subscribed: bool) -> u64 {
-        if copy.subscribed.swap(subscribed, Ordering::SeqCst) != subscribed {
+    pub fn set_reporting(&self, copy: &TableReplica, reporting: Reporting) -> u64 {
+        let subscribed = reporting != Reporting::Off;
+        if (copy.reporting.swap(reporting as u8, Ordering::SeqCst) != Reporting::Off as u8) != subscribed {
             let change = if subscribed { 1 } else { usize::MAX };
             self.counters.subscribed.fetch_add(change, Ordering::SeqCst);
         }

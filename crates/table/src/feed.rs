@@ -8,8 +8,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use mnemon_platform::{ByteQuota, ByteShare};
 use mnemon_store::event::FieldChange;
-use mnemon_store::{Batch, Cause, Change, Replica, Row, Sink, Synced, TableId};
+use mnemon_store::{
+    Batch, Cause, Change, Collection, KeyChange, Replica, Reporting, Row, Sink, Synced, TableId,
+};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -17,6 +20,19 @@ use crate::router::remote_events::Follower;
 
 /// The default capacity of a subscriber's queue.
 pub const DEFAULT_QUEUE: usize = 4_096;
+/// The size of the events that a queue may hold.
+const QUEUE_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+/// A queue with a large capacity may hold this much per commit instead.
+const COMMIT_BYTES: usize = if cfg!(test) { 1 } else { 1 << 10 };
+
+/// Events in a queue, with their share of its size.
+pub(crate) type Queued = (Vec<Event>, ByteShare);
+
+/// Creates a queue for this many commits, and the limit on its size.
+pub(crate) fn queue(commits: usize) -> (mpsc::Sender<Queued>, ByteQuota, mpsc::Receiver<Queued>) {
+    let (sender, receiver) = mpsc::channel(commits.max(1));
+    (sender, ByteQuota::new(QUEUE_BYTES.max(commits.saturating_mul(COMMIT_BYTES))), receiver)
+}
 
 /// The level of detail in events, like Mnesia's `simple` and `detailed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -26,6 +42,14 @@ pub enum Detail {
     Simple,
     /// Also the previous row.
     Detailed,
+    /// [`Event::Key`] instead of rows and fields. Writes copy no value for such a subscriber.
+    Keys,
+}
+
+impl Detail {
+    pub(crate) fn reporting(self) -> Reporting {
+        if self == Self::Keys { Reporting::Keys } else { Reporting::Rows }
+    }
 }
 
 /// One change of a table.
@@ -52,6 +76,15 @@ pub enum Event {
         /// The fields and their new values; `None`: removed.
         fields: Vec<FieldChange>,
     },
+    /// A key changed. Only subscriptions with [`Detail::Keys`] receive this event.
+    Key {
+        /// The clock of the commit.
+        clock: u64,
+        /// The key.
+        key: Box<[u8]>,
+        /// The kind of change.
+        change: KeyChange,
+    },
     /// The table was cleared.
     Cleared {
         /// The clock of the commit.
@@ -62,8 +95,52 @@ pub enum Event {
     Lagged,
 }
 
+impl Event {
+    /// Converts an event with all its rows to the form of a subscription.
+    pub(crate) fn with_detail(self, detail: Detail) -> Option<Self> {
+        Some(match (self, detail) {
+            (Self::Row { clock, cause, old, new }, Detail::Keys) => {
+                let (key, change) = KeyChange::of_rows(cause, old.as_ref(), new.as_ref())?;
+                Self::Key { clock, key: key.into(), change }
+            }
+            (Self::Fields { clock, key, fields }, Detail::Keys) => {
+                Self::Key { clock, key, change: KeyChange::of_fields(&fields) }
+            }
+            (Self::Row { clock, cause, new: new @ Some(_), .. }, Detail::Simple) => {
+                Self::Row { clock, cause, old: None, new }
+            }
+            // The replica did not report rows yet.
+            (Self::Key { .. }, Detail::Simple | Detail::Detailed) => Self::Lagged,
+            (event, _) => event,
+        })
+    }
+
+    /// The memory of the event and of its whole rows.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Row { old, new, .. } => old.iter().chain(new).map(Row::memory).sum(),
+                Self::Fields { key, fields, .. } => {
+                    let value = |field: &FieldChange| field.1.as_ref().map_or(0, |value| value.len());
+                    let bytes = |field: &FieldChange| size_of::<FieldChange>() + field.0.len() + value(field);
+                    key.len() + fields.iter().map(bytes).sum::<usize>()
+                }
+                Self::Key { key, .. } => key.len(),
+                Self::Cleared { .. } | Self::Lagged => 0,
+            }
+    }
+}
+
+/// The memory that the rows of a change retain, if it has edited a bag. Its other objects are shared with the table.
+fn bag_edit_bytes(change: &Change) -> Option<usize> {
+    let Change::Row { old: Some(old), new: Some(new), .. } = change else { return None };
+    let is_bag = matches!(**new.as_collection()?, Collection::Bag(_));
+    is_bag.then(|| size_of::<Event>() + new.unshared_memory() + new.memory().abs_diff(old.memory()))
+}
+
 struct Subscriber {
-    queue: mpsc::Sender<Vec<Event>>,
+    queue: mpsc::Sender<Queued>,
+    quota: ByteQuota,
     /// Events up to and including this commit clock happened before the subscription and are not delivered.
     after: u64,
     detail: Detail,
@@ -79,7 +156,7 @@ pub(crate) struct Feed {
 /// A stream of a table's events. Dropping it ends the subscription.
 #[derive(Debug)]
 pub struct Subscription {
-    events: mpsc::Receiver<Vec<Event>>,
+    events: mpsc::Receiver<Queued>,
     ready: std::vec::IntoIter<Event>,
     clock: u64,
     /// Set if events were dropped after the ones in the queue.
@@ -115,7 +192,7 @@ impl std::fmt::Debug for DurabilityGate {
 
 impl Subscription {
     /// Creates a subscription that delivers the events of a queue.
-    pub(crate) fn from_queue(events: mpsc::Receiver<Vec<Event>>) -> Self {
+    pub(crate) fn from_queue(events: mpsc::Receiver<Queued>) -> Self {
         let (ready, lagged) = (Vec::new().into_iter(), Arc::default());
         Self { events, ready, clock: 0, lagged, gate: None, held: None, follower: None }
     }
@@ -141,7 +218,7 @@ impl Subscription {
     }
 
     /// Buffers the events of one commit for delivery, holding them back if the commit is not yet durable.
-    fn take(&mut self, events: Vec<Event>) {
+    fn take(&mut self, (events, _): Queued) {
         match self.gate.as_ref().and_then(DurabilityGate::closed) {
             Some(synced) => self.held = Some((events, synced)),
             None => self.ready = events.into_iter(),
@@ -217,14 +294,14 @@ impl Feed {
         &self,
         table: TableId,
         detail: Detail,
-        queue: usize,
+        commits: usize,
         clock: impl FnOnce() -> u64,
     ) -> Subscription {
-        let (sender, events) = mpsc::channel(queue.max(1));
+        let (sender, quota, events) = queue(commits);
         let lagged = Arc::new(AtomicBool::new(false));
         let mut subscribers = self.subscribers.lock();
         let after = clock();
-        let subscriber = Subscriber { queue: sender, after, detail, lagged: lagged.clone() };
+        let subscriber = Subscriber { queue: sender, quota, after, detail, lagged: lagged.clone() };
         subscribers.entry(table).or_default().push(subscriber);
         Subscription { clock: after, lagged, ..Subscription::from_queue(events) }
     }
@@ -253,14 +330,14 @@ impl Feed {
         subscribers.entry(to).or_default().extend(of_table);
     }
 
-    /// Removes closed subscribers and returns whether any remain.
-    pub(crate) fn prune(&self, table: TableId) -> bool {
+    /// Removes closed subscribers and returns what the others need.
+    pub(crate) fn prune(&self, table: TableId) -> Reporting {
         let mut subscribers = self.subscribers.lock();
         let Some(of_table) = subscribers.get_mut(&table) else {
-            return false;
+            return Reporting::Off;
         };
         of_table.retain(|subscriber| !subscriber.queue.is_closed());
-        !of_table.is_empty()
+        of_table.iter().map(|subscriber| subscriber.detail.reporting()).max().unwrap_or(Reporting::Off)
     }
 }
 
@@ -278,35 +355,43 @@ impl Sink for Feed {
 }
 
 impl Subscriber {
-    /// Queues `Lagged`, which wakes a waiting receiver. If the queue is full, it follows the queued events.
+    /// Makes `Lagged` follow the queued events.
     fn report_gap(&self) {
-        if self.queue.try_send(vec![Event::Lagged]).is_err() {
-            self.lagged.store(true, Ordering::SeqCst);
+        if !self.lagged.swap(true, Ordering::SeqCst)
+            && let Some(share) = self.quota.try_take(0)
+        {
+            // Wake the receiver, which may have emptied the queue by now. If the queue is full, it is awake.
+            drop(self.queue.try_send((Vec::new(), share)));
         }
     }
 
     /// Sends the batch's events for `table`. Returns `false` if the subscriber has closed.
     fn send(&mut self, table: TableId, batch: &Batch) -> bool {
-        let of_table = batch.changes.iter().filter(|change| change.concerns(table));
-        let mut events: Vec<Event> = of_table.map(|change| event(change, batch.clock, self.detail)).collect();
-        if self.queue.capacity() == 0 {
-            self.lagged.store(true, Ordering::SeqCst);
-            return !self.queue.is_closed();
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        for change in batch.changes.iter().filter(|change| change.concerns(table)) {
+            if let Some(event) = event(change, batch.clock).with_detail(self.detail) {
+                bytes += event.bytes().min(bag_edit_bytes(change).unwrap_or(usize::MAX));
+                events.push(event);
+            }
         }
+        let Some((share, place)) = self.quota.try_take(bytes).zip(self.queue.try_reserve().ok()) else {
+            self.report_gap();
+            return !self.queue.is_closed();
+        };
         if self.lagged.swap(false, Ordering::SeqCst) {
             events.insert(0, Event::Lagged);
         }
-        // The queue has space, because only the holder of the feed's lock sends to it.
-        self.queue.try_send(events).is_ok()
+        place.send((events, share));
+        true
     }
 }
 
-fn event(change: &Change, clock: u64, detail: Detail) -> Event {
+fn event(change: &Change, clock: u64) -> Event {
     match change {
         Change::Row { cause, old, new, .. } => {
-            let show_old = detail == Detail::Detailed || new.is_none();
-            Event::Row { clock, cause: *cause, old: old.clone().filter(|_| show_old), new: new.clone() }
+            Event::Row { clock, cause: *cause, old: old.clone(), new: new.clone() }
         }
+        Change::Key { key, change, .. } => Event::Key { clock, key: key.clone(), change: *change },
         Change::Fields { key, fields, .. } => {
             Event::Fields { clock, key: key.clone(), fields: fields.clone() }
         }
@@ -320,7 +405,7 @@ fn event(change: &Change, clock: u64, detail: Detail) -> Event {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
-    use mnemon_store::ManualClock;
+    use mnemon_store::{Kind, ManualClock};
     use mnemon_term::{Record, Term, TermRef};
 
     use super::*;
@@ -449,5 +534,50 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         old.local().unwrap().hand_over_subscribers(new.local().unwrap());
         assert!(matches!(waiting.now_or_never(), Some(Some(Event::Lagged))));
+    }
+
+    fn large_record(key: i64, bytes: usize) -> Record {
+        Record::new(&[Term::Int(key), Term::Binary(vec![0; bytes])]).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_queue_holds_few_large_rows_but_accepts_one_of_any_size() {
+        let (_catalog, table) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
+        let mut events = table.subscribe(Detail::Simple, None).unwrap();
+        for key in 0..5 {
+            table.write(large_record(key, 2 * QUEUE_BYTES).as_ref()).await.unwrap();
+        }
+        let causes = Vec::from_iter(std::iter::from_fn(|| events.try_recv()).map(|of| cause_of(Some(of))));
+        assert_eq!(causes, [Some(Cause::Write), Some(Cause::Write), None]);
+        table.write(large_record(5, 2 * QUEUE_BYTES).as_ref()).await.unwrap();
+        assert_eq!(cause_of(events.try_recv()), Some(Cause::Write));
+    }
+
+    #[tokio::test]
+    async fn the_edits_of_a_large_bag_do_not_count_its_shared_objects() {
+        let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+        let table =
+            catalog.admin().create(Schema::builder("t").kind(Kind::Bag).build().unwrap()).await.unwrap();
+        table.write(large_record(1, QUEUE_BYTES).as_ref()).await.unwrap();
+        let mut events = table.subscribe(Detail::Detailed, None).unwrap();
+        for value in 0..10 {
+            table.write(record(1, value).as_ref()).await.unwrap();
+        }
+        assert!((0..10).all(|_| cause_of(events.try_recv()) == Some(Cause::Write)));
+    }
+
+    #[tokio::test]
+    async fn a_replica_reports_rows_only_while_a_subscriber_needs_them() {
+        let (_catalog, table) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
+        let rows = table.local().unwrap();
+        let mut keys = table.subscribe(Detail::Keys, None).unwrap();
+        assert_eq!(rows.copy().reporting(), Reporting::Keys);
+        let mut simple = table.subscribe(Detail::Simple, None).unwrap();
+        table.write(record(1, 1).as_ref()).await.unwrap();
+        assert_eq!(cause_of(simple.try_recv()), Some(Cause::Write));
+        assert!(matches!(keys.try_recv(), Some(Event::Key { change: KeyChange::Created(_), .. })));
+        drop(simple);
+        rows.prune_subscribers();
+        assert_eq!(rows.copy().reporting(), Reporting::Keys);
     }
 }

@@ -201,7 +201,7 @@ impl Table {
     }
 
     /// Subscribes to the table's future changes, including across moves. `queue` is the number of commits
-    /// buffered before events are dropped. The events of a remote or partitioned table come from its nodes, in
+    /// buffered before events are dropped. Their size is limited to 64 MiB, or 1 KiB per commit if that is more. The events of a remote or partitioned table come from its nodes, in
     /// each partition's order and with its own clock. The first event is then `Lagged`, sent once all partitions
     /// are subscribed.
     ///

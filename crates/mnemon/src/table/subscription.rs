@@ -61,8 +61,8 @@ pub struct Subscription<T> {
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Subscribes to all future changes of the table, whether made by this program or by Redis clients.
-    /// Writers never wait for a subscriber: once 4,096 commits are queued, further events are dropped and the
-    /// subscriber receives [`Event::Lagged`].
+    /// Writers never wait for a subscriber: once 4,096 commits or 64 MiB are queued, further events are dropped and
+    /// the subscriber receives [`Event::Lagged`].
     ///
     /// If the table is partitioned or has no replica on this node, the subscription starts in the background,
     /// and [`Event::Lagged`] marks the point from which all changes are delivered.
@@ -87,7 +87,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.subscribe_with_queue(mnemon_table::DEFAULT_QUEUE)
     }
 
-    /// Like [`subscribe`](Self::subscribe), with a queue capacity of `commits` (at least one).
+    /// Like [`subscribe`](Self::subscribe), with a queue capacity of `commits` (at least one). The queue
+    /// holds up to 64 MiB, or 1 KiB per commit if that is more.
     ///
     /// # Errors
     /// [`Error::NoTable`].

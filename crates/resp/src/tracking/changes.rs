@@ -31,7 +31,7 @@ impl Host {
             return;
         }
         let table = self.catalog.get(&format!("db{database}"));
-        match table.and_then(|table| table.subscribe(Detail::Simple, Some(QUEUE))) {
+        match table.and_then(|table| table.subscribe(Detail::Keys, Some(QUEUE))) {
             Ok(subscription) => {
                 state.followed.insert(database);
                 state.new.push((database, subscription));
@@ -86,10 +86,7 @@ impl Follower<'_> {
             // `recv` does not yield while events are queued, and this thread also serves clients.
             tokio::task::consume_budget().await;
             match event {
-                Event::Row { new: Some(row), .. } | Event::Row { old: Some(row), .. } => {
-                    self.host.invalidate_key(self.database, row.key())
-                }
-                Event::Fields { key, .. } => self.host.invalidate_key(self.database, &key),
+                Event::Key { key, .. } => self.host.invalidate_key(self.database, &key),
                 _ => self.invalidate_all(),
             }
         }

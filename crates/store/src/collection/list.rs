@@ -21,7 +21,7 @@ pub enum End {
 }
 
 /// The last edit of a list, which determines the name of its event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEdit {
     /// The whole list was written.
     #[default]

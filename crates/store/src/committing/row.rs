@@ -6,6 +6,7 @@ use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
+use crate::event::Reporting;
 use crate::journal::Appended;
 use crate::kind::Kind;
 use crate::large::LargeRows;
@@ -133,8 +134,8 @@ impl Store {
             let live = shard.get(at).filter(|row| !row.is_expired(time_ms));
             unique::check_writes(copy, &indexes, std::iter::once((op, live)), &[], time_ms)?;
         }
-        let subscribed = copy.is_subscribed();
-        let sequence = self.sequence(subscribed);
+        let reporting = copy.reporting();
+        let sequence = self.sequence(reporting != Reporting::Off);
         let mut context = self.context(time_ms);
         context.large = large;
         let logged = match pending_entry {
@@ -143,7 +144,7 @@ impl Store {
         };
         let shard_ref = &mut shard;
         let mut guard =
-            RowGuard { copy, shard: shard_ref, indexes: &mut indexes, at, context: &mut context, subscribed };
+            RowGuard { copy, shard: shard_ref, indexes: &mut indexes, at, context: &mut context, reporting };
         let outcome = apply(&mut guard, op);
         self.publish(sequence, &mut context);
         drop(indexes);

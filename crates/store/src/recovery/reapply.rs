@@ -3,6 +3,7 @@
 use crate::apply::apply;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
+use crate::event::Reporting;
 use crate::lock::lock_indexes;
 use crate::op::Op;
 use crate::row::Row;
@@ -47,8 +48,14 @@ impl Store {
         }
         let indexes = if any_disc_only { copy.indexes_to_update() } else { None };
         let mut indexes = lock_indexes(indexes.as_deref());
-        let mut guard =
-            RowGuard { copy, shard, indexes: &mut indexes, at, context: &mut context, subscribed: false };
+        let mut guard = RowGuard {
+            copy,
+            shard,
+            indexes: &mut indexes,
+            at,
+            context: &mut context,
+            reporting: Reporting::Off,
+        };
         // An operation that failed originally fails again and changes nothing, so ignore the result.
         drop(apply(&mut guard, op));
         shard.release();

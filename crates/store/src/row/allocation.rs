@@ -40,7 +40,8 @@ impl Drop for Extension {
     fn drop(&mut self) {
         let large = self.collection.take_if(|collection| freeing::is_large(collection.len()));
         if let Some(collection) = large.and_then(Arc::into_inner) {
-            freeing::free(collection);
+            let bytes = collection.memory();
+            freeing::free(collection, bytes);
         }
     }
 }

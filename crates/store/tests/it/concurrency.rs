@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mnemon_store::{
-    Batch, Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink,
-    Source, Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
+    Batch, Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, Reporting, Scan,
+    SchemaChange, Sink, Source, Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica,
+    When,
 };
 use mnemon_testkit::{Random, Seed, TableState, Triple, scaled};
 use parking_lot::Mutex;
@@ -205,7 +206,7 @@ fn race(kind: Kind, watched: bool, seed: &Seed) {
     let created = triple.change_schema(&SchemaChange::Create { table: TABLE, spec });
     created.ready().expect("local").expect("a new table");
     let copy = triple.store().copy(TABLE).expect("it was just made");
-    triple.store().set_subscribed(&copy, watched);
+    triple.store().set_reporting(&copy, if watched { Reporting::Rows } else { Reporting::Off });
     let (done, shown) = (AtomicBool::new(false), Mutex::default());
     std::thread::scope(|threads| {
         let readers: Vec<_> = (0..2)
@@ -307,7 +308,7 @@ fn no_two_commits_have_one_clock_and_events_come_in_its_order() {
             ..StoreConfig::new(Box::new(ManualClock::at(1_000)))
         });
         let copy = store.create(TABLE, TableOptions::new(Kind::Set)).expect("a new table");
-        store.set_subscribed(&copy, watched);
+        store.set_reporting(&copy, if watched { Reporting::Rows } else { Reporting::Off });
         let mut clocks = tick(&store, &copy);
         clocks.sort_unstable();
         assert!(clocks.iter().copied().eq(1..=store.clock()), "clocks are used once and none is left out");

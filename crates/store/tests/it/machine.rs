@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use mnemon_disc::testing::MemoryTrees;
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig,
-    StoreError, TableId, TableOp, TableOptions, TableReplica, When,
+    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, Reporting, SchemaChange,
+    StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 use mnemon_testkit::{Late, TableState, Triple, block_on};
 
@@ -72,7 +72,7 @@ impl Machine {
         }
         change(&*replica, &SchemaChange::Create { table: TABLE, spec }).expect("a new table");
         let copy = triple.store().copy(TABLE).expect("it was just made");
-        triple.store().set_subscribed(&copy, shape.watched);
+        triple.store().set_reporting(&copy, if shape.watched { Reporting::Rows } else { Reporting::Off });
         Self {
             shape,
             time,

@@ -10,6 +10,7 @@ mod disc_only_replica;
 mod elements;
 mod exchange;
 mod formats;
+mod key_changes;
 mod large;
 mod machine;
 mod model;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig,
-    TableId, TableOp, TableOptions, TableReplica, When,
+    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Reporting, Sink, Snapshot, Store,
+    StoreConfig, TableId, TableOp, TableOptions, TableReplica, When,
 };
 use mnemon_term::{Record, Term};
 use mnemon_testkit::{Random, Seed, TableState};
@@ -53,7 +53,10 @@ impl Side {
         match event {
             0..=9 => self.time.advance(event),
             10..=12 => self.store.set_schema_version(&self.copy, step, event == 10),
-            13..=14 => drop(self.store.set_subscribed(&self.copy, event == 13)),
+            13..=14 => drop(
+                self.store
+                    .set_reporting(&self.copy, if event == 13 { Reporting::Rows } else { Reporting::Off }),
+            ),
             15..=17 => self.snapshots.push(self.store.snapshot(1_000_000)),
             18 => self.snapshots.clear(),
             19 => self.store.maintain_snapshots(),

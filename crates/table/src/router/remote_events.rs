@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon_store::{Cause, Row, StoreError, row_image};
+use mnemon_control::FormatLevel;
+use mnemon_platform::ByteQuota;
+use mnemon_store::{Cause, KeyChange, Row, StoreError, row_image};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -17,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::Destination;
 use super::remote::{RemoteSession, Reply, Request};
 use crate::error::TableError;
-use crate::feed::{DEFAULT_QUEUE, Detail, Event, Subscription};
+use crate::feed::{self, DEFAULT_QUEUE, Detail, Event, Queued, Subscription};
 use crate::local::LocalTable;
 use crate::table::Table;
 
@@ -27,6 +29,8 @@ const WAIT: Duration = Duration::from_secs(5);
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum number of events per batch.
 const BATCH_EVENTS: usize = 256;
+/// A batch takes no further events once it has this size.
+const BATCH_BYTES: usize = 1 << 20;
 /// How long to wait for all partitions to be subscribed.
 const START_WITHIN: Duration = Duration::from_secs(10);
 /// Pause before subscribing to a partition again.
@@ -39,6 +43,7 @@ pub(crate) enum EventImage {
     Fields { clock: u64, key: ByteBuf, fields: Vec<(ByteBuf, Option<ByteBuf>)> },
     Cleared { clock: u64 },
     Lagged,
+    Key { clock: u64, key: ByteBuf, change: KeyChange },
 }
 
 impl EventImage {
@@ -55,6 +60,7 @@ impl EventImage {
                 let fields = fields.into_iter().map(|(field, value)| (bytes(field), value.map(bytes)));
                 Self::Fields { clock, key: bytes(key), fields: fields.collect() }
             }
+            Event::Key { clock, key, change } => Self::Key { clock, key: key.into_vec().into(), change },
             Event::Cleared { clock } => Self::Cleared { clock },
             Event::Lagged => Self::Lagged,
         })
@@ -75,6 +81,7 @@ impl EventImage {
                 let fields = fields.into_iter().map(|(field, value)| (bytes(field), value.map(bytes)));
                 Event::Fields { clock, key: bytes(key), fields: fields.collect() }
             }
+            Self::Key { clock, key, change } => Event::Key { clock, key: key.into_vec().into(), change },
             Self::Cleared { clock } => Event::Cleared { clock },
             Self::Lagged => Event::Lagged,
         })
@@ -90,10 +97,9 @@ struct Reader {
 
 impl LocalTable {
     /// Subscribes to this replica on behalf of a subscriber's task.
-    pub(crate) async fn open_subscription(&self, is_detailed: bool) -> Result<Reply, TableError> {
+    pub(crate) async fn open_subscription(&self, detail: Detail) -> Result<Reply, TableError> {
         self.read_barrier().await?;
         self.await_writers_briefly().await;
-        let detail = if is_detailed { Detail::Detailed } else { Detail::Simple };
         let moved = || TableError::Transforming(self.name());
         let subscription = self.subscribe(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;
         self.open_session(Mutex::new(Reader { subscription, batch: 0 }), IDLE_LIMIT).map(Reply::opened)
@@ -107,15 +113,17 @@ impl LocalTable {
             return Ok(Reply::NoSession);
         }
         reader.batch += 1;
-        let mut events = match timeout(WAIT, reader.subscription.recv()).await {
-            Ok(Some(event)) => vec![EventImage::of(event)?],
+        let (mut bytes, mut events) = match timeout(WAIT, reader.subscription.recv()).await {
+            Ok(Some(event)) => (event.bytes(), vec![EventImage::of(event)?]),
             Ok(None) => return Ok(Reply::NoSession),
             // A replica that is cut off from its group has no events either, so fail instead of hiding that.
             Err(_) => return self.read_barrier().await.map(|()| Reply::Events(Vec::new())),
         };
         while events.len() < BATCH_EVENTS
+            && bytes < BATCH_BYTES
             && let Some(event) = reader.subscription.try_recv()
         {
+            bytes += event.bytes();
             events.push(EventImage::of(event)?);
         }
         Ok(Reply::Events(events))
@@ -134,6 +142,21 @@ pub(crate) struct Follower {
     pub(crate) queue: usize,
 }
 
+/// The sending end of a follower's queue.
+struct Forwarder {
+    sender: mpsc::Sender<Queued>,
+    quota: ByteQuota,
+}
+
+impl Forwarder {
+    /// Waits for space in the queue. Meanwhile the replica queues further events, or drops them.
+    async fn forward(&self, events: Vec<Event>) {
+        let share = self.quota.take(events.iter().map(Event::bytes).sum()).await;
+        // The follower's task ends when the receiver is dropped.
+        drop(self.sender.send((events, share)).await);
+    }
+}
+
 impl Follower {
     /// Starts a task that forwards the table's events until the receiver is dropped. The task reports its start
     /// to `started`. If that is `None`, the subscription begins with `Lagged`.
@@ -143,17 +166,18 @@ impl Follower {
     pub(crate) fn spawn(
         self,
         started: Option<oneshot::Sender<()>>,
-    ) -> Result<mpsc::Receiver<Vec<Event>>, TableError> {
+    ) -> Result<mpsc::Receiver<Queued>, TableError> {
         if self.destinations().is_none() {
             return Err(TableError::NoTable(self.table.name()));
         }
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|none| TableError::Aborted(none.to_string()))?;
-        let (send, events) = mpsc::channel(self.queue.max(1));
+        let (sender, quota, events) = feed::queue(self.queue);
+        let send = Forwarder { sender, quota };
         runtime.spawn(async move {
             tokio::select! {
                 biased;
-                () = send.closed() => {}
+                () = send.sender.closed() => {}
                 () = self.follow_layouts(&send, started) => {}
             }
         });
@@ -169,11 +193,7 @@ impl Follower {
     }
 
     /// Follows the table's partitions, and starts again whenever they are replaced.
-    async fn follow_layouts(
-        &self,
-        send: &mpsc::Sender<Vec<Event>>,
-        mut started: Option<oneshot::Sender<()>>,
-    ) {
+    async fn follow_layouts(&self, send: &Forwarder, mut started: Option<oneshot::Sender<()>>) {
         while let Some(layout) = self.destinations() {
             let until = Instant::now() + START_WITHIN;
             // Each partition drops its sender once it is subscribed, so the channel closes after the last one.
@@ -187,7 +207,7 @@ impl Follower {
                 drop(timeout_at(until, all_started.recv()).await);
                 let is_awaited = started.take().is_some_and(|started| started.send(()).is_ok());
                 if !is_awaited && self.destinations().is_some() {
-                    drop(send.send(vec![Event::Lagged]).await);
+                    send.forward(vec![Event::Lagged]).await;
                 }
             };
             tokio::join!(biased; join_all(partitions), report_start);
@@ -198,26 +218,31 @@ impl Follower {
     async fn follow_partition(
         &self,
         to: Destination,
-        send: &mpsc::Sender<Vec<Event>>,
+        send: &Forwarder,
         starting: mpsc::Sender<()>,
         until: Instant,
     ) {
         let mut starting = Some(starting);
         while self.destinations().is_some_and(|layout| layout.contains(&to)) {
-            let request = Request::Subscribe { is_detailed: self.detail == Detail::Detailed };
+            let request = match self.detail {
+                Detail::Keys if self.table.router.has_level(FormatLevel::KEY_EVENTS) => {
+                    Request::SubscribeKeys
+                }
+                detail => Request::Subscribe { is_detailed: detail != Detail::Simple },
+            };
             if let Ok((session, _)) = RemoteSession::open(&self.table, to.clone(), request).await {
                 if starting.take().is_none() || Instant::now() >= until {
-                    drop(send.send(vec![Event::Lagged]).await);
+                    send.forward(vec![Event::Lagged]).await;
                 }
                 for batch in 0.. {
                     let reply = session.ask(Request::Events { session: session.id, batch }).await;
                     let Ok(Reply::Events(images)) = reply else { break };
                     let offset = self.table.version_offset(to.epoch());
-                    let Ok(events) = images.into_iter().map(|image| image.into_event(offset)).collect()
-                    else {
-                        break;
+                    let decode = |image: EventImage| {
+                        image.into_event(offset).map(|event| event.with_detail(self.detail)).transpose()
                     };
-                    drop(send.send(events).await);
+                    let Ok(events) = images.into_iter().filter_map(decode).collect() else { break };
+                    send.forward(events).await;
                 }
             }
             sleep(RESUBSCRIBE_AFTER).await;

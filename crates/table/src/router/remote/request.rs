@@ -107,6 +107,8 @@ pub(crate) enum Request {
     SettleStaging,
     /// Opens a stream of the rows that match, and returns its first page. If that is the last, there is no session.
     OpenSearch(Query),
+    /// Like `Subscribe`, for events without values.
+    SubscribeKeys,
 }
 
 /// A read of records or keys.
@@ -194,6 +196,7 @@ impl Request {
             | Self::OpenSearch(_)
             | Self::Page { .. }
             | Self::Subscribe { .. }
+            | Self::SubscribeKeys
             | Self::TakeLease(_)
             | Self::CheckLease { .. }
             | Self::JoinQueue(_)

@@ -10,6 +10,7 @@ use super::error::RemoteError;
 use super::request::{Envelope, Read, Reply, Request};
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::feed::Detail;
 use crate::local::view::{CurrentView, SnapshotView, View};
 use crate::local::{LocalTable, reading};
 use crate::operations::READ_DEADLINE_MS;
@@ -148,7 +149,10 @@ impl LocalTable {
             Request::OpenStream { is_live } => self.open_stream(*is_live).await,
             Request::OpenSearch(query) => Sender::open_search(self, query).await,
             Request::Page { session, page } => self.page_of_stream(*session, *page).await,
-            Request::Subscribe { is_detailed } => self.open_subscription(*is_detailed).await,
+            Request::Subscribe { is_detailed } => {
+                self.open_subscription(if *is_detailed { Detail::Detailed } else { Detail::Simple }).await
+            }
+            Request::SubscribeKeys => self.open_subscription(Detail::Keys).await,
             Request::Events { session, batch } => self.next_events(*session, *batch).await,
             Request::TakeLease(key) => self.open_lease(key).await,
             Request::CheckLease { session } => self.check_lease(*session).await,

@@ -23,7 +23,7 @@ async fn a_replica_that_cannot_catch_up_does_not_return_its_schema() {
 #[tokio::test(start_paused = true)]
 async fn a_subscription_on_an_isolated_replica_fails() {
     let (table, replica) = replicated_table();
-    let Ok(Reply::Session { id, .. }) = table.local().unwrap().open_subscription(false).await else {
+    let Ok(Reply::Session { id, .. }) = table.local().unwrap().open_subscription(Detail::Simple).await else {
         panic!("no session")
     };
     assert!(
