@@ -106,6 +106,16 @@ impl Bounds {
         if hard == 0 { 0 } else { hard.max(all_clients) }
     }
 
+    /// The size of the largest reply to a pop that reaches its client, even through another node.
+    pub(crate) fn popped_bytes_max(&self) -> usize {
+        /// The limit between nodes, less the rest of the message.
+        const FORWARDED_BYTES: u64 = (4 << 30) - (128 << 20);
+        let output = Some(self.output_after_write(self.output_normal.hard) as u64).filter(|bytes| *bytes > 0);
+        let limit = output.into_iter().chain(self.client_bytes()).fold(FORWARDED_BYTES, u64::min);
+        // The client's buffers also hold its input, and up to a mebibyte of earlier replies.
+        usize::try_from(limit - (limit / 2).min(2 << 20)).unwrap_or(usize::MAX)
+    }
+
     /// Sets a limit, using the parameter name and value syntax of `CONFIG SET`.
     ///
     /// ```

@@ -28,6 +28,7 @@ mod list;
 mod lookup;
 pub(crate) mod plan;
 mod pop;
+pub(crate) mod pop_size;
 mod random_elements;
 pub(crate) mod record;
 mod replication;

@@ -53,7 +53,7 @@ use mnemon_table::{SubscriptionStart, Table};
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command::sentinel::SENTINEL_COMMANDS;
-use crate::command::{self, Command, Context, Family, Found, Run, flag};
+use crate::command::{self, Command, Context, Family, Found, Run, flag, pop_size};
 use crate::error_reply;
 use crate::failure::Failure;
 use crate::host::Host;
@@ -350,6 +350,11 @@ impl Session {
         if let Some(behind) = self.await_turn(command, args) {
             return behind;
         }
+        if let Some(refusal) =
+            pop_size::refusal(&self.host, pop_size::popped_bytes(&self.host, command, args, self.number))
+        {
+            return Execution::Done(refusal);
+        }
         if has_many_bytes && let Some(execution) = self.run_on_blocking_thread(command, args) {
             return execution;
         }
@@ -400,10 +405,12 @@ impl Session {
                 let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());
                 let touched = self.touched;
                 let execution = self.run(plan, args, epoch);
-                if matches!(execution, Execution::Done(Answer::Failed(Failure::DiscFull, _))) {
-                    // A disk-full error reveals no data, so send it without waiting for a sync. Waiting could
-                    // deadlock: the sync of earlier commits may need disk space that the client frees only
-                    // after it has seen this error.
+                if let Execution::Done(Answer::Failed(Failure::DiscFull | Failure::Rejected(_), _)) =
+                    execution
+                {
+                    // A refusal reveals no data, so send it without waiting for a sync. The disk may have stalled, or
+                    // the sync of earlier commits may need disk space that the client frees only after it has
+                    // seen this error.
                     self.touched = touched;
                 }
                 execution

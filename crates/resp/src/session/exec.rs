@@ -19,7 +19,7 @@ use mnemon_store::{Applied, CommitResult, OpError, Outcome};
 use mnemon_table::TableError;
 
 use crate::answer::Answer;
-use crate::command::{Command, Run, connection, flag};
+use crate::command::{Command, Run, connection, flag, pop_size};
 use crate::error_reply;
 use crate::long_work::aside;
 use crate::protocol::{Args, ArgsBuf, Reply};
@@ -167,6 +167,11 @@ impl Session {
             && let Some(refusal) =
                 super::commit_size::refusal(&super::context(&self.host, &self.database), commands())
         {
+            return Execution::Done(refusal);
+        }
+        let popped = queue.with_databases(self.number);
+        let popped = popped.map(|(command, args, of)| pop_size::popped_bytes(&self.host, command, args, of));
+        if let Some(refusal) = pop_size::refusal(&self.host, popped.sum()) {
             return Execution::Done(refusal);
         }
         if self.is_routed(&queue, &watches) {

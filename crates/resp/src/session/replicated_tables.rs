@@ -11,7 +11,7 @@ use mnemon_table::{LocalTable, Submitted, Table, epoch_checks};
 
 use super::settling::settle_pending;
 use super::{Execution, Session, blocking_timeout, context, settle_many, settle_one};
-use crate::command::{Command, Found, Plan, Run, Target};
+use crate::command::{Command, Found, Plan, Run, Target, pop_size};
 use crate::error_reply;
 use crate::protocol::Args;
 
@@ -36,6 +36,9 @@ impl Session {
         }
         if command.waits != 0 && !blocking_timeout(command, args).is_ok_and(|wait| wait.is_zero()) {
             // Submitting a blocking command here would bypass the queue, and reply with null instead of waiting.
+            return None;
+        }
+        if pop_size::must_run_alone(&self.host, command, args, self.number) {
             return None;
         }
         let may_route = self.may_route();

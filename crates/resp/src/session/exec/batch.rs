@@ -11,7 +11,7 @@ use mnemon_table::{Table, TableError, epoch_checks};
 use super::planner::{PlannedReply, Planner};
 use super::{Queue, answer_all};
 use crate::answer::Answer;
-use crate::command::{Run, find};
+use crate::command::{Run, find, pop_size};
 use crate::protocol::ArgsBuf;
 use crate::routing::Caller;
 use crate::session::one_group::{assign_partitions, have_stayed};
@@ -70,6 +70,12 @@ impl Batch<'_> {
             return Ok(None);
         }
         replica.check_open()?;
+        let mut commands = queue.with_databases(self.caller.database);
+        if !self.only_reads
+            && commands.any(|(command, args, of)| pop_size::must_run_alone(host, command, args, of))
+        {
+            return Ok(None);
+        }
         let database = if replica.is_database() { replica } else { catalog.database(self.caller.database) };
         let (epoch, planner) = (catalog.schema_epoch(), Planner { host, database, tracked: self.tracked });
         let Some((pieces, mut ops)) = planner.plan_without_rows(queue) else { return Ok(None) };

@@ -208,6 +208,36 @@ fn the_output_limit_does_not_discard_popped_elements() {
 }
 
 #[test]
+fn a_pop_whose_reply_exceeds_the_memory_of_all_clients_removes_nothing() {
+    let server = serve(|config| config.bounds.max_client_memory = ClientMemoryLimit::Bytes(200_000));
+    let mut client = Client::connect(server.local_addr());
+    for number in 0..30 {
+        let element = format!("{number:10000}");
+        client.call(&["RPUSH", "list", &element]);
+        client.call(&["SADD", "set", &element]);
+        client.call(&["ZADD", "ranks", "1", &element]);
+    }
+    let is_refused = |reply: Reply| matches!(reply, Reply::Error(text) if text.starts_with("TOOLARGE"));
+    for pop in [
+        "LPOP list 30",
+        "RPOP list 99",
+        "SPOP set 30",
+        "ZPOPMAX ranks 30",
+        "BLMPOP 0 2 none list RIGHT COUNT 30",
+    ] {
+        assert!(is_refused(client.say(pop)), "{pop}");
+    }
+    for queued in ["MULTI", "LPOP list 8", "ZMPOP 1 ranks MIN COUNT 8"] {
+        client.say(queued);
+    }
+    assert!(is_refused(client.say("EXEC")));
+    for count in ["LLEN list", "SCARD set", "ZCARD ranks"] {
+        assert_eq!(client.say(count), Reply::Int(30));
+    }
+    assert!(matches!(client.say("LPOP list 8"), Reply::Array(elements) if elements.len() == 8));
+}
+
+#[test]
 fn a_script_whose_reply_is_refused_pops_nothing() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
