@@ -39,7 +39,7 @@ use command_timer::{CommandTimer, PendingTiming};
 use delivery::{EncodeResult, put};
 use input::Input;
 use output::Output;
-use pipeline::InFlightReply;
+use pipeline::{AwaitedReplies, InFlightReply};
 
 /// No further commands run while more than this many bytes are waiting to be written.
 const OUTPUT_HIGH: usize = 1 << 20;
@@ -92,8 +92,7 @@ pub(crate) struct Connection<S> {
     seen: u64,
     /// The point since which this client's commands may have committed.
     write_mark: WriteMark,
-    /// Whether an awaited reply has reported an outage since this was last reset.
-    has_outage: bool,
+    awaited: AwaitedReplies,
 }
 
 impl<S> Drop for Connection<S> {
@@ -157,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             recorded_buffer_bytes: 0,
             seen: 0,
             write_mark: WriteMark::new(&host.catalog),
-            has_outage: false,
+            awaited: AwaitedReplies::default(),
             host,
         };
         connection.reload_bounds();
@@ -235,15 +234,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };
-                        // These commands may have read rows written after the batch started, so wait for
-                        // another sync before replying.
-                        self.session.touch_rows();
+                        if std::mem::take(&mut self.awaited.may_show_rows) {
+                            self.session.touch_rows();
+                        }
                         if !self.wait_until_durable(first).await? {
                             return self.close_gracefully().await;
                         }
                     }
                     self.session.replies_arrived();
-                    if std::mem::take(&mut self.has_outage) && self.has_given_up(began).await? {
+                    if std::mem::take(&mut self.awaited.has_outage) && self.has_given_up(began).await? {
                         return self.close_gracefully().await;
                     }
                 }

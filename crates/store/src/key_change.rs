@@ -9,7 +9,7 @@ use crate::collection::{Collection, ListEdit, StreamId};
 use crate::event::{Cause, FieldChange};
 use crate::row::Row;
 
-/// What an operation did to a key. Nodes exchange this type, so only append variants.
+/// The effect of an operation on a key. Nodes exchange this type, so only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyChange {
     /// The key was created. The first fields of a hash count as `Edited`.

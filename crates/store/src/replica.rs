@@ -398,7 +398,7 @@ impl Store {
     }
 
     /// Wraps the result of a logged change so that it waits for the log. `limit` may add a deadline. A schema change
-    /// has none, because its caller would take an error to mean that the log has failed for good.
+    /// has none, because its caller would take an error to mean that the log has failed permanently.
     fn result<T: 'static>(
         &self,
         answer: Result<(T, Appended), StoreError>,

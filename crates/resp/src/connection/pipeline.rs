@@ -16,7 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::command_timer::PendingTiming;
 use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
+use crate::answer::Answer;
 use crate::command;
+use crate::failure::Failure;
 use crate::protocol::Progress;
 use crate::session::{CatchUpFuture, Execution, PendingReply, Started, may_change_data};
 use crate::stats::ThreadStats;
@@ -30,6 +32,22 @@ pub(super) struct InFlightReply {
 impl InFlightReply {
     pub(super) fn pending(answering: PendingReply, slow: Option<PendingTiming>) -> Self {
         Self { answering: Either::Right(answering), slow }
+    }
+}
+
+/// Describes the pending replies that have arrived. Whoever acts on a field resets it.
+#[derive(Default)]
+pub(super) struct AwaitedReplies {
+    pub(super) has_outage: bool,
+    /// Whether a command may have read rows that were written after its batch started, so that its reply must wait
+    /// for another sync. A refusal need not.
+    pub(super) may_show_rows: bool,
+}
+
+impl AwaitedReplies {
+    pub(super) fn record(&mut self, answer: &Answer) {
+        self.has_outage |= answer.is_outage();
+        self.may_show_rows |= !matches!(answer, Answer::Failed(Failure::Rejected(_), _));
     }
 }
 
@@ -133,6 +151,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         {
             let slow = answers.pop_front().and_then(|next| next.slow);
             self.timer.end_later(slow, &self.session, &answer, self.place.stats(), &self.bounds);
+            self.awaited.record(&answer);
             match put(answer, &self.session, &mut self.output, &self.bounds) {
                 EncodeResult::Done => {}
                 // Requeue the reply, so that it is delivered when it is awaited.

@@ -58,7 +58,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let may_abandon = is_last && COMMANDS.get(self.session.last_command().0).is_some_and(is_search);
         let answer: Answer = self.wait(answering, may_abandon).await?;
         self.timer.end_later(slow, &self.session, &answer, self.stats(), &self.bounds);
-        self.has_outage |= answer.is_outage();
+        self.awaited.record(&answer);
         self.deliver(answer).await
     }
 
