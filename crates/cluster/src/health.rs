@@ -1,5 +1,6 @@
 //! Readiness, alarms and the status that operators see.
 
+mod catch_up;
 pub(crate) mod conditions;
 pub(crate) mod hearing;
 mod locks;

@@ -86,6 +86,8 @@ impl FormatLevel {
     pub const SAFE_DEFAULTS: Self = Self(19);
     /// Adds subscriptions whose events have keys and no values.
     pub const KEY_EVENTS: Self = Self(19);
+    /// Adds the check that a node has room for a snapshot, before the transfer.
+    pub const SNAPSHOT_OFFERS: Self = Self(19);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);

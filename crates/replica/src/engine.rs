@@ -32,20 +32,23 @@ use std::task::{Wake, Waker};
 
 use mnemon_disc::log::Committer;
 use mnemon_platform::channel::Sender;
-use mnemon_store::{Clock, SchemaWatcher};
+use mnemon_store::{CheckpointSchedule, Clock, SchemaWatcher};
 use parking_lot::Mutex;
 use raft::eraftpb::{Message, MessageType};
 
+use crate::catch_up::CatchUps;
 use crate::clock::GroupClock;
 use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::entry::{Proposal, Proposer};
 use crate::error::GroupError;
 use crate::journal::{Journal, ResumePosition};
 use crate::lease::LeaseKeeper;
+use crate::log_memory::LogShare;
 use crate::member::{Member, Need, Work, is_leader_message, is_snapshot, is_vote_request};
 use crate::members::{self, MemberChange};
 use crate::proposals::Answer;
 use crate::reads::Reads;
+use crate::retention::Retention;
 use crate::shared::Shared;
 use crate::snapshots::{Done, Job};
 use crate::state_machine::StateMachine;
@@ -64,6 +67,7 @@ use leader_time::LeaderTime;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use resending::{Accepted, Sent};
+use snapshots::Integrity;
 use thrifty::Delayed;
 use two_voters::TwoVoters;
 
@@ -152,8 +156,14 @@ pub(crate) struct Engine {
     writing: SnapshotState,
     /// The ID of the latest snapshot transfer to each member.
     transfers: BTreeMap<u64, u64>,
-    /// The earliest tick for writing or publishing a local snapshot after a failure.
+    catch_ups: CatchUps,
+    retention: Retention,
+    schedule: CheckpointSchedule,
+    /// The earliest tick for a snapshot that had to wait for transactions.
     next_snapshot: u64,
+    integrity: Integrity,
+    /// The memory that the rows took when this member last began a snapshot.
+    saved_row_bytes: Option<u64>,
     /// Set while another member's snapshot waits for disk space.
     installing: Option<Box<Installing>>,
     /// Set when the leader has just applied entries, which may unblock queued proposals.
@@ -196,9 +206,16 @@ enum SnapshotState {
 }
 
 impl Engine {
-    pub(crate) fn new(member: Member, journal: Journal, base: SnapshotMeta, context: EngineContext) -> Self {
+    pub(crate) fn new(
+        mut member: Member,
+        journal: Journal,
+        base: SnapshotMeta,
+        context: EngineContext,
+    ) -> Self {
         let proposer = Proposer { member: base.own, start: 0 };
-        let election_ms = context.timing.election_ms();
+        let timing = context.timing;
+        let share = LogShare::new(context.links.log_memory(), timing);
+        member.set_window(timing.window_bytes());
         Self {
             member,
             machine: base.machine.clone(),
@@ -212,14 +229,19 @@ impl Engine {
             accepted: Accepted::default(),
             large_appends: LargeAppends::default(),
             reads: Reads::new(proposer),
-            leasing: LeaseKeeper::new(election_ms),
+            leasing: LeaseKeeper::new(timing.election_ms()),
             leader_time: LeaderTime::Unknown,
             unlogged_recovery: None,
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
             transfers: BTreeMap::new(),
+            catch_ups: CatchUps::new(timing),
+            retention: Retention::new(share, timing),
+            schedule: CheckpointSchedule::new(timing.snapshot_bytes),
             next_snapshot: 0,
+            integrity: Integrity::Trusted,
+            saved_row_bytes: None,
             installing: None,
             has_committed: false,
             announcement: Announcement::default(),
@@ -270,6 +292,7 @@ impl Engine {
             Input::Lost(member) => self.member.lost(member),
             Input::Disconnected(member, silent_ms) => {
                 self.member.mark_learner_inactive(member);
+                self.catch_ups.forget_delivery(member);
                 self.parted(member, silent_ms)?;
             }
             Input::ReceivedSnapshot(arrived) => self.handle_snapshot(*arrived)?,
@@ -350,6 +373,7 @@ impl Engine {
         self.check_disc_space();
         self.free_names()?;
         self.context.shared.measure(&self.member);
+        self.check_catch_ups();
         if self.member.is_leader() {
             self.heard = self.ticks;
             if let Some(clock) = &self.context.clock {
@@ -386,6 +410,7 @@ impl Engine {
         self.work_on(Runner::Thread)?;
         self.check_disc_space();
         self.make_snapshot()?;
+        self.retain_log()?;
         self.maintain_trees()
     }
 

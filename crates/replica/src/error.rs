@@ -3,6 +3,8 @@
 use mnemon_disc::DiscError;
 use mnemon_store::StoreError;
 
+use crate::catch_up::Shortage;
+
 /// The reason why a member could not start, had to stop, or abandoned a snapshot transfer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -57,6 +59,7 @@ impl GroupError {
     #[must_use]
     pub fn is_disc_full(&self) -> bool {
         matches!(self, Self::Disc(cause) if cause.is_full())
+            || matches!(self, Self::Store(StoreError::DiscFull(_)))
     }
 }
 
@@ -73,6 +76,9 @@ pub enum TransferError {
     /// A part or its reply did not arrive.
     #[error("{0}")]
     Link(String),
+    /// The receiver has no room for the snapshot.
+    #[error("the receiving node lacks {}", match .0 { Shortage::Space(_) => "disk space", Shortage::Memory(_) => "memory" })]
+    Shortage(Shortage),
     /// The receiver rejected a part.
     #[error("{0}")]
     Rejected(String),

@@ -6,8 +6,11 @@
 //! - When a local snapshot is published, the log after it starts with a record of everything that the
 //!   snapshot lacks.
 //! - Another member's snapshot replaces the whole log, including later records; see [`SnapshotMeta::age`].
+//! - The log is never purged beyond the current snapshot. Earlier records may stay for a lagging member.
 //!
 //! A RAM group has no disk log. A restarted replica has no state and joins as a new member.
+
+mod reading;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,8 +26,12 @@ use serde::{Deserialize, Serialize};
 use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::entry::{decode, encode};
 use crate::error::GroupError;
+use crate::log::MemoryLog;
 use crate::member::{Need, Record};
+use crate::timing::Timing;
 use crate::wire::{HardStateRecord, LogEntry};
+pub(crate) use reading::JournalRead;
+use reading::Marks;
 
 /// The group's entries in the log of its directory.
 const STREAM: StreamId = match StreamId::new(2) {
@@ -48,17 +55,16 @@ struct LogRecord<'a> {
 /// The start number of a RAM member. A disk member's numbers are higher, because it may have begun as a RAM learner.
 const RAM_START: u64 = 1;
 
-/// The state recovered from the log after the snapshot.
-pub(crate) struct RecoveredLog {
-    pub(crate) hard: HardStateRecord,
-    pub(crate) entries: Vec<Entry>,
-}
+/// A read returns at least this fraction of a segment, because it loads a whole one.
+const MIN_READ_DIVISOR: u64 = 16;
 
 #[derive(Clone)]
 struct Unwritten {
     number: u64,
     term: u64,
     is_awaited: bool,
+    /// The index of its first entry.
+    first: Option<u64>,
     bytes: Vec<u8>,
 }
 
@@ -79,13 +85,23 @@ pub(crate) struct Journal {
     /// waits for the record.
     unsynced: VecDeque<(u64, u64, Option<Position>)>,
     syncs: VecDeque<Synced>,
-    /// Bytes written since the last snapshot started.
-    written: u64,
+    marks: Marks,
+    /// The index of the current snapshot, and the value of `Marks::bytes` when it started.
+    snapshot: (u64, u64),
+    /// The sequence number below which the log has been purged.
+    purged: u64,
+    segment_bytes: u64,
 }
 
 /// The position at which the log continues after a snapshot.
 #[derive(Clone, Copy)]
-pub(crate) struct ResumePosition(Option<Position>);
+pub(crate) struct ResumePosition {
+    /// The snapshot's index.
+    pub(crate) index: u64,
+    position: Option<Position>,
+    /// The value of `Marks::bytes` after the record at that position.
+    bytes: u64,
+}
 
 impl Journal {
     /// Creates the journal for a member of a RAM group.
@@ -99,7 +115,10 @@ impl Journal {
             unwritten: VecDeque::new(),
             unsynced: VecDeque::new(),
             syncs: VecDeque::new(),
-            written: 0,
+            marks: Marks::default(),
+            snapshot: (0, 0),
+            purged: 0,
+            segment_bytes: 0,
         }
     }
 
@@ -107,7 +126,8 @@ impl Journal {
         self.log.is_none()
     }
 
-    /// Opens the log after a snapshot and records this start. The caller must start the log's threads.
+    /// Opens the log after a snapshot and records this start. The caller must start the log's threads. Most
+    /// committed entries are evicted from the returned log.
     ///
     /// # Errors
     /// `Disc`, or `Store` for unreadable records.
@@ -116,26 +136,31 @@ impl Journal {
         snapshot: &SnapshotMeta,
         config: LogConfig,
         monotonic_clock: Box<dyn MonotonicClock>,
-    ) -> Result<(Self, Opened, RecoveredLog), GroupError> {
-        let mut found = RecoveredLog { hard: snapshot.hard, entries: Vec::new() };
+        timing: &Timing,
+    ) -> Result<(Self, Opened, MemoryLog), GroupError> {
+        let (from, segment_bytes) = (directory.manifest().log_from, config.segment_bytes);
+        let mut found = MemoryLog::new(snapshot.mark(), snapshot.hard);
+        let mut marks = Marks::starting_at(snapshot.index + 1, from);
         let opened = directory.open_log(config, monotonic_clock, |record| {
             let Content::Entry(bytes) = &record.content else { return Ok(()) };
             let kept: LogRecord<'_> = decode(bytes)?;
             if record.stream == STREAM && kept.age == snapshot.age {
-                found.hard = kept.hard;
-                for entry in kept.entries {
-                    let entry = entry.into_entry();
-                    let place = found.entries.partition_point(|known| known.index < entry.index);
-                    found.entries.truncate(place);
-                    found.entries.push(entry);
-                }
+                let mut entries = kept.entries.into_iter().map(LogEntry::into_entry).peekable();
+                marks.record(entries.peek().map(|entry| entry.index), record.sequence, bytes.len());
+                found.append(entries);
+                // A snapshot holds only committed entries, but a record may have an older commit index.
+                found.set_hard(
+                    HardStateRecord { commit: kept.hard.commit.max(snapshot.index), ..kept.hard }.into(),
+                );
+                found.evict(kept.hard.commit, timing.retained_log_bytes());
             }
             Ok::<_, GroupError>(())
         })?;
         directory.keep_reserve(SNAPSHOT_RESERVE_BYTES);
-        found.entries.retain(|entry| entry.index > snapshot.index);
-        let bytes = encode(&LogRecord { age: snapshot.age, hard: found.hard, entries: Vec::new() })?;
-        let start = Unwritten { number: 0, term: found.hard.term, is_awaited: true, bytes };
+        let bytes = encode(&LogRecord { age: snapshot.age, hard: found.hard(), entries: Vec::new() })?;
+        let start = Unwritten { number: 0, term: found.hard().term, is_awaited: true, first: None, bytes };
+        // The previous run may have kept earlier segments for a lagging member.
+        let has_obsolete_segments = opened.log.status().bytes > marks.bytes + 2 * segment_bytes;
         let starts = if opened.log.next() > RAM_START { 1 } else { 2 };
         let journal = Self {
             directory,
@@ -146,7 +171,10 @@ impl Journal {
             withheld: VecDeque::new(),
             unwritten: vec![start; starts].into(),
             unsynced: VecDeque::new(),
-            written: 0,
+            marks,
+            snapshot: (snapshot.index, 0),
+            purged: if has_obsolete_segments { 0 } else { from },
+            segment_bytes,
         };
         Ok((journal, opened, found))
     }
@@ -172,7 +200,28 @@ impl Journal {
 
     /// Bytes of log since the last snapshot.
     pub(crate) fn written(&self) -> u64 {
-        self.written
+        self.marks.bytes - self.snapshot.1
+    }
+
+    /// The index after which the log is never purged.
+    pub(crate) fn snapshot_index(&self) -> u64 {
+        self.snapshot.0
+    }
+
+    /// The approximate size on disk of the entries after `index`.
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        self.marks.bytes_after(index)
+    }
+
+    /// Prepares a read of about `max_bytes` of the evicted entries of `log`, from `first` on. `None` in a RAM group.
+    pub(crate) fn read(&self, first: u64, log: &MemoryLog, max_bytes: u64) -> Option<JournalRead> {
+        Some(JournalRead {
+            log: self.log.clone()?,
+            sequence: self.marks.find(first)?.sequence,
+            first,
+            evicted: log.evicted().clone(),
+            max_bytes: max_bytes.max(self.segment_bytes / MIN_READ_DIVISOR),
+        })
     }
 
     /// Appends a record; `persisted` reports when it is durable. If the log has no space, the record is
@@ -191,7 +240,8 @@ impl Journal {
         }
         let bytes = self.encode(record.hard, record.entries.iter())?;
         self.release_start();
-        self.unwritten.push_back(Unwritten { number, term, is_awaited: need == Need::Sync, bytes });
+        let first = record.entries.first().map(|entry| entry.index);
+        self.unwritten.push_back(Unwritten { number, term, is_awaited: need == Need::Sync, first, bytes });
         self.write()
     }
 
@@ -217,7 +267,7 @@ impl Journal {
             if position.sequence > RAM_START {
                 self.start.get_or_insert(position);
             }
-            self.written += record.bytes.len() as u64;
+            self.marks.record(record.first, position.sequence, record.bytes.len());
             self.unsynced.push_back((record.number, record.term, record.is_awaited.then_some(position)));
             if record.is_awaited {
                 // Only the newest sync is polled, because it covers the earlier ones.
@@ -231,8 +281,7 @@ impl Journal {
     /// Whether a record is unwritten, or an awaited record is not yet durable.
     pub(crate) fn is_syncing(&self) -> bool {
         let awaited = self.unsynced.iter().rev().find_map(|(_, _, position)| *position);
-        !self.unwritten.is_empty()
-            || awaited.is_some_and(|position| !self.is_durable(ResumePosition(Some(position))))
+        !self.unwritten.is_empty() || awaited.is_some_and(|position| !self.has_synced(Some(position)))
     }
 
     /// The cause, if the log is full or nearly full and cannot grow.
@@ -269,7 +318,7 @@ impl Journal {
         }
         let mut last = None;
         while let Some((number, term, position)) = self.unsynced.front()
-            && self.is_durable(ResumePosition(*position))
+            && self.has_synced(*position)
         {
             last = Some((*number, *term));
             self.unsynced.pop_front();
@@ -279,24 +328,31 @@ impl Journal {
 
     /// Prepares the log for an upcoming snapshot: appends one record with the hard state and the entries that
     /// the snapshot will not contain. Returns that record's position, or `None` if the log has no space yet.
-    pub(crate) fn carry<'e>(
+    pub(crate) fn carry(
         &mut self,
-        hard: HardStateRecord,
-        entries: impl Iterator<Item = &'e Entry>,
+        memory: &MemoryLog,
+        index: u64,
     ) -> Result<Option<ResumePosition>, GroupError> {
         if !self.unwritten.is_empty() {
             return Ok(None);
         }
-        let bytes = self.encode(hard, entries)?;
-        let Some(log) = &self.log else { return Ok(Some(ResumePosition(None))) };
+        let Some(log) = &self.log else {
+            return Ok(Some(ResumePosition { index, position: None, bytes: 0 }));
+        };
+        let bytes = self.encode(memory.hard(), memory.after(index))?;
         let Ok(room) = reserve(log, bytes.len()) else { return Ok(None) };
         let position = log.append(room, STREAM, &bytes, Durability::Commit)?;
         self.syncs.push_back(log.synced(position));
-        self.written = 0;
-        Ok(Some(ResumePosition(Some(position))))
+        self.marks.set(index + 1, position.sequence);
+        self.marks.record(None, position.sequence, bytes.len());
+        Ok(Some(ResumePosition { index, position: Some(position), bytes: self.marks.bytes }))
     }
 
-    pub(crate) fn is_durable(&self, ResumePosition(position): ResumePosition) -> bool {
+    pub(crate) fn is_durable(&self, carried: ResumePosition) -> bool {
+        self.has_synced(carried.position)
+    }
+
+    fn has_synced(&self, position: Option<Position>) -> bool {
         match (&self.log, position) {
             (Some(log), Some(position)) => log.is_durable(position),
             // No sync is needed.
@@ -312,7 +368,7 @@ impl Journal {
         Ok(self.directory.publish(1, Vec::new(), left.to_bytes()?)?)
     }
 
-    /// Publishes a local snapshot and purges the log before the [carried](Self::carry) record.
+    /// Publishes a local snapshot. The log before the [carried](Self::carry) record may then be purged.
     ///
     /// # Errors
     /// `Disc`.
@@ -321,9 +377,24 @@ impl Journal {
         snapshot: &UnpublishedSnapshot,
         carried: ResumePosition,
     ) -> Result<(), GroupError> {
-        let from = carried.0.map_or(1, |position| position.sequence);
-        snapshot.publish(&mut self.directory, from)?;
-        self.purge(from)
+        snapshot.publish(&mut self.directory, carried.position.map_or(1, |position| position.sequence))?;
+        self.snapshot = (carried.index, carried.bytes);
+        Ok(())
+    }
+
+    /// Purges entries up to `index`, as far as the snapshot covers them. Returns the index after which all remain.
+    ///
+    /// # Errors
+    /// `Disc`.
+    pub(crate) fn purge_until(&mut self, index: u64) -> Result<u64, GroupError> {
+        let Some(kept) = self.marks.find(index.min(self.snapshot.0) + 1) else { return Ok(u64::MAX) };
+        let below = kept.sequence.min(self.directory.manifest().log_from);
+        // A purge is a record, which must not precede the record of this start.
+        if below > self.purged && self.start.is_some() {
+            self.purge(below)?;
+        }
+        self.marks.remove_before(kept);
+        Ok(kept.index - 1)
     }
 
     /// Publishes another member's snapshot and discards the whole log.
@@ -338,11 +409,13 @@ impl Journal {
         snapshot.publish(&mut self.directory, from)?;
         self.unwritten.clear();
         self.unsynced.clear();
-        self.written = 0;
+        self.marks = Marks::starting_at(snapshot.snapshot.index + 1, from);
+        self.snapshot = (snapshot.snapshot.index, 0);
         self.purge(from)
     }
 
-    fn purge(&self, below: u64) -> Result<(), GroupError> {
+    fn purge(&mut self, below: u64) -> Result<(), GroupError> {
+        self.purged = below;
         match self.log.as_ref().map_or(Ok(()), |log| log.purge(STREAM, below).map(drop)) {
             Err(cause @ (DiscError::Poisoned { .. } | DiscError::Closed)) => Err(cause.into()),
             // If there is no space to record the purge, the next snapshot repeats it.

@@ -12,6 +12,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
 mod acknowledgements;
+mod catch_up;
 mod clock;
 mod default_copies;
 mod directory;
@@ -27,6 +28,7 @@ mod journal;
 mod lease;
 mod lease_clock;
 mod log;
+mod log_memory;
 mod losses;
 mod member;
 mod members;
@@ -38,10 +40,12 @@ mod raft_replica;
 mod reads;
 mod registry;
 mod reservations;
+mod retention;
 mod shared;
 #[cfg(test)]
 mod simulation;
 mod snapshots;
+mod spill;
 mod staging;
 mod stall;
 mod state_machine;
@@ -54,6 +58,7 @@ mod voting;
 mod wire;
 mod write_hold;
 
+pub use catch_up::{Obstacle, Shortage, SnapshotOffer};
 pub use clock::GroupClock;
 pub use default_copies::DefaultCopies;
 pub use directory::{GroupDirectory, Membership};
@@ -63,6 +68,7 @@ pub use failover::{Failover, Grant, VoterState};
 pub use footprint::{Footprint, LogExtent};
 pub use group_storage::{GroupStorage, ReplicaStorage};
 pub use lease_clock::LeaseClock;
+pub use log_memory::LogMemory;
 pub use losses::{Loss, LossCause};
 pub use members::{Member, Status, VOTERS_MAX};
 pub use names::{Claim, NAME_LEASE, NAMES_MAX, Names};

@@ -10,17 +10,20 @@
 //! - Nothing else is called between `ready` and `advance_append_async`.
 //! - After a snapshot is accepted, nothing else is called until it is durable.
 
+mod windows;
+
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 
 use mnemon_store::StoreError;
 use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{CAMPAIGN_TRANSFER, Config, RawNode, SnapshotStatus, StateRole};
+use raft::{CAMPAIGN_TRANSFER, Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
 
 use crate::log::{MemoryLog, SnapshotMark};
 use crate::members::MemberChange;
 use crate::wire::{HardStateRecord, Voters};
+use windows::{APPENDS_MAX, Windows};
 
 /// Maximum number of entries by which a learner may lag and still be promoted.
 const MAX_PROMOTION_LAG: u64 = 256;
@@ -55,9 +58,22 @@ pub(crate) struct Work {
     pub(crate) reads: Vec<(u64, Vec<u8>)>,
 }
 
+/// A leader's view of another member.
+#[derive(Clone, Copy)]
+pub(crate) struct Follower {
+    pub(crate) number: u64,
+    /// The last index that it has acknowledged.
+    pub(crate) matched: u64,
+    /// The index after which it needs entries, or `None` if the log no longer has them.
+    pub(crate) position: Option<u64>,
+    /// The next entry to send, or `None` during a snapshot transfer.
+    pub(crate) next_index: Option<u64>,
+}
+
 /// One member of a Raft group.
 pub(crate) struct Member {
     node: RawNode<MemoryLog>,
+    windows: Windows,
     /// Messages held until the record with the given number is durable.
     held: VecDeque<(u64, Vec<Message>)>,
     /// The term of the last durable record.
@@ -69,7 +85,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Creates a member from a log, with the snapshot's index as its applied index.
+    /// Creates a member from a log. Only the entries in memory are returned as committed: the caller must first
+    /// apply the evicted ones.
     ///
     /// # Errors
     /// The library's error for an invalid configuration.
@@ -78,9 +95,9 @@ impl Member {
             id,
             election_tick: election_ticks,
             heartbeat_tick: 2,
-            applied: log.snapshot_mark().index,
+            applied: log.memory_start(),
             max_size_per_msg: 1 << 20,
-            max_inflight_msgs: 256,
+            max_inflight_msgs: APPENDS_MAX,
             check_quorum: true,
             pre_vote: true,
             max_committed_size_per_ready: 16 << 20,
@@ -91,7 +108,19 @@ impl Member {
         };
         let (persisted_term, voters) = (log.hard().term, log.snapshot_mark().voters.clone());
         let node = RawNode::new(&config, log, &Logger::root(Discard, o!()))?;
-        Ok(Self { node, held: VecDeque::new(), persisted_term, voters, timeout: None })
+        Ok(Self {
+            node,
+            windows: Windows::new(),
+            held: VecDeque::new(),
+            persisted_term,
+            voters,
+            timeout: None,
+        })
+    }
+
+    /// Limits the unacknowledged bytes per follower.
+    pub(crate) fn set_window(&mut self, bytes: u64) {
+        self.windows.limit_bytes = bytes;
     }
 
     pub(crate) fn tick(&mut self) {
@@ -107,14 +136,36 @@ impl Member {
     /// Processes a message from another member. An invalid message is dropped as if it were lost.
     pub(crate) fn step(&mut self, message: Message) {
         let (kind, from) = (message.get_msg_type(), message.from);
+        let is_heartbeat = kind == MessageType::MsgHeartbeatResponse;
+        let is_response = self.is_leader() && (is_heartbeat || kind == MessageType::MsgAppendResponse);
+        let is_held = is_response && self.windows.hold(&mut self.node.raft, from);
         if let Err(cause) = self.node.step(message) {
             tracing::debug!(?kind, from, %cause, "dropped a message from another member");
+        }
+        if is_response {
+            self.windows.release(&self.node.raft, from);
+        }
+        if is_held && self.is_leader() {
+            self.windows.refill(&mut self.node.raft, from, is_heartbeat);
         }
     }
 
     /// Appends an entry. Returns `false` if this member is not the leader or the library refuses it for now.
     pub(crate) fn propose(&mut self, data: Vec<u8>) -> bool {
+        self.windows.count(&mut self.node.raft);
         self.is_leader() && self.node.propose(Vec::new(), data).is_ok()
+    }
+
+    /// Sends a batch of evicted entries to the followers that wait for it.
+    pub(crate) fn send_loaded(&mut self, batch: Vec<Entry>) {
+        let indexes =
+            batch.first().map_or(0, |first| first.index)..=batch.last().map_or(0, |last| last.index);
+        self.log_mut().add_loaded(batch);
+        for follower in self.followers() {
+            if follower.next_index.is_some_and(|next| indexes.contains(&next)) {
+                self.node.raft.send_append(follower.number);
+            }
+        }
     }
 
     /// Proposes a membership change. The outcome is visible only in the resulting membership.
@@ -138,6 +189,7 @@ impl Member {
             self.voters = voters.into();
         }
         let raft = &mut self.node.raft;
+        self.windows.forget_removed(raft);
         if raft.state == StateRole::Leader && !raft.prs().conf().voters().contains(raft.id) {
             // Only a voter may stay leader, and the library does not handle that case. Members that
             // have not applied the removal may still need its vote.
@@ -234,8 +286,23 @@ impl Member {
         self.node.raft.prs().iter().map(|(number, progress)| (*number, progress.matched))
     }
 
+    /// On the leader, the other members in the order of their IDs.
+    pub(crate) fn followers(&self) -> Vec<Follower> {
+        let (raft, start) = (&self.node.raft, self.log().start());
+        let others = raft.prs().iter().filter(|(number, _)| self.is_leader() && **number != raft.id);
+        let mut followers = Vec::from_iter(others.map(|(number, progress)| {
+            let next_index = (progress.state != ProgressState::Snapshot).then_some(progress.next_idx);
+            // Entries or a snapshot may be in transit, and the log after them is still of use.
+            let sent = next_index.map_or(progress.pending_snapshot, |next| next.saturating_sub(1));
+            let position = [progress.matched, sent].into_iter().find(|index| *index >= start);
+            Follower { number: *number, matched: progress.matched, position, next_index }
+        }));
+        followers.sort_unstable_by_key(|follower| follower.number);
+        followers
+    }
+
     /// On the leader, the lowest match index of the recently active members. Otherwise `u64::MAX`.
-    pub(crate) fn min_active_match_index(&self) -> u64 {
+    fn min_active_match_index(&self) -> u64 {
         if !self.is_leader() {
             return u64::MAX;
         }
@@ -369,7 +436,7 @@ impl Member {
     /// Marks all entries up to `index` as applied.
     pub(crate) fn applied(&mut self, index: u64) {
         debug_assert!(index <= self.committed(), "only committed entries are applied");
-        self.node.advance_apply_to(index);
+        self.node.advance_apply_to(index.max(self.node.raft.raft_log.applied));
     }
 
     /// Returns the pending work, if any. The committed entries must be [applied](Self::applied) in order.
@@ -377,6 +444,7 @@ impl Member {
         if !self.node.has_ready() {
             return None;
         }
+        self.windows.finish(&mut self.node.raft);
         let mut ready = self.node.ready();
         let (mut now, mut later) = (ready.take_messages(), ready.take_persisted_messages());
         // A former leader would relay read and transfer requests in another member's name, which the new

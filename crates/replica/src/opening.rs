@@ -15,7 +15,7 @@ use crate::clock::GroupClock;
 use crate::directory::{GroupDirectory, Membership, place};
 use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup};
 use crate::error::GroupError;
-use crate::journal::{Journal, RecoveredLog};
+use crate::journal::Journal;
 use crate::log::MemoryLog;
 use crate::member::Member;
 use crate::raft_replica::{RaftReplica, Running};
@@ -73,14 +73,12 @@ impl RaftReplica {
         let (directory, base) = directory.into_parts()?;
         let membership = Membership { cluster: base.cluster, member: base.own };
         let arrivals = Arc::new(Mutex::new(SnapshotReceiver::new(place(&directory))));
-        let (journal, opened, found) = if in_ram {
-            (Journal::in_ram(directory), None, RecoveredLog { hard: base.hard, entries: Vec::new() })
+        let (journal, opened, log) = if in_ram {
+            (Journal::in_ram(directory), None, MemoryLog::new(base.mark(), base.hard))
         } else {
-            let (journal, opened, found) = Journal::open(directory, &base, config, monotonic_clock)?;
-            (journal, Some(opened), found)
+            let (journal, opened, log) = Journal::open(directory, &base, config, monotonic_clock, &timing)?;
+            (journal, Some(opened), log)
         };
-        let mut log = MemoryLog::new(base.mark(), found.hard);
-        log.append(found.entries);
         let member = Member::new(base.own, log, timing.election_ticks)?;
         let shared = Arc::new(Shared::new(store, base.own));
         if let Some(opened) = &opened {

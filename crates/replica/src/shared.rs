@@ -10,6 +10,7 @@ use mnemon_store::{SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::catch_up::CatchUpReport;
 use crate::default_copies::DefaultCopies;
 use crate::engine::Refusal;
 use crate::entry::Proposer;
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     /// Whether this member has accepted a snapshot since it started, even if that is not installed yet.
     pub(crate) has_accepted_snapshot: AtomicBool,
     pub(crate) statistics: Statistics,
+    pub(crate) catch_up: Mutex<CatchUpReport>,
     /// See [`StateMachine::has_confirmed_members`].
     pub(crate) has_confirmed_members: AtomicBool,
     /// Whether the engine has failed because the directory is an older copy.
@@ -98,6 +100,7 @@ impl Shared {
             last: Mutex::default(),
             has_accepted_snapshot: AtomicBool::new(false),
             statistics: Statistics::default(),
+            catch_up: Mutex::default(),
             has_confirmed_members: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
             leader: AtomicU64::new(0),

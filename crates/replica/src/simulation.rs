@@ -6,6 +6,7 @@
 mod addresses;
 mod announcing;
 mod arbiter;
+mod catching_up;
 mod full_disc;
 mod leases;
 mod names;

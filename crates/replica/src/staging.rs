@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use mnemon_disc::{CheckpointRef, Disc, DiscError, DiscFile, NodeId};
 
@@ -19,6 +19,8 @@ const SUFFIX: &str = ".staged";
 pub(crate) struct Staging {
     disc: Arc<dyn Disc>,
     suffix: String,
+    /// The published files that are damaged, and that staged files of the same name must replace.
+    pub(crate) damaged: OnceLock<Vec<CheckpointRef>>,
 }
 
 impl Staging {
@@ -26,7 +28,11 @@ impl Staging {
     pub(crate) fn new((disc, node): &(Arc<dyn Disc>, NodeId), label: &str) -> Arc<Self> {
         // The suffix includes the node ID, so that dropping this value late cannot delete the files of a new
         // directory at the same path.
-        Arc::new(Self { disc: disc.clone(), suffix: format!(".{node}-{label}{SUFFIX}") })
+        Arc::new(Self {
+            disc: disc.clone(),
+            suffix: format!(".{node}-{label}{SUFFIX}"),
+            damaged: OnceLock::new(),
+        })
     }
 
     /// Deletes the staged files that a crash left in a directory.
@@ -56,7 +62,9 @@ impl Staging {
             // Checkpoints with the same table and clock contain the same commits, so either one can be used.
             // If their sizes differ, only the published file matches the current manifest.
             let current = published.iter().find(|other| (other.table, other.clock) == (of.table, of.clock));
-            let chosen = current.unwrap_or(of);
+            let is_intact =
+                |file: &&CheckpointRef| self.damaged.get().is_none_or(|damaged| !damaged.contains(file));
+            let chosen = current.filter(is_intact).unwrap_or(of);
             let name = of.file();
             if chosen == of && staged.contains(&name) {
                 let from = self.staged_name(&name);

@@ -11,7 +11,7 @@ pub struct Timing {
     pub election_ticks: usize,
     /// How long a request waits for a leader before it is refused.
     pub request_timeout: Duration,
-    /// Log size in bytes that triggers a snapshot.
+    /// The least log size in bytes that triggers a snapshot. The limits on the log in memory derive from it.
     pub snapshot_bytes: u64,
     /// How long a busy group in RAM polls for its next message before it sleeps.
     pub busy_poll: Duration,
@@ -39,6 +39,21 @@ impl Timing {
     #[must_use]
     pub fn election_ms(&self) -> u64 {
         self.tick_ms().saturating_mul(self.election_ticks as u64)
+    }
+
+    pub(crate) fn ticks_in(&self, time: Duration) -> u64 {
+        u64::try_from(time.as_millis()).unwrap_or(u64::MAX) / self.tick_ms()
+    }
+
+    /// The most log that a replica retains in memory although all members have it. The next leader may need it for a
+    /// lagging member.
+    pub(crate) fn retained_log_bytes(&self) -> u64 {
+        self.snapshot_bytes / 16
+    }
+
+    /// The most bytes of entries that a leader sends to a follower before it waits for an acknowledgement.
+    pub(crate) fn window_bytes(&self) -> u64 {
+        self.snapshot_bytes / 4
     }
 
     pub(crate) fn request_timeout_ms(&self) -> u64 {

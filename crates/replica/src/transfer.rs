@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
-use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
+use mnemon_disc::{CheckpointRef, DataDirectory, Disc, Headroom, NodeId};
 use mnemon_store::{SavedRows, SavedTable, Store, StoreError, TableFiles};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
@@ -152,7 +152,8 @@ impl SnapshotReceiver {
                     other => other,
                 })?;
                 self.started += 1;
-                let files = Staging::new(&self.place, &format!("received-{}", self.started));
+                let disc: Arc<dyn Disc> = Headroom::new(self.place.0.clone());
+                let files = Staging::new(&(disc, self.place.1), &format!("received-{}", self.started));
                 let source = (from, transfer);
                 self.arriving =
                     Some(IncomingSnapshot { source, snapshot, checkpoints: Vec::new(), writer: None, files });
@@ -173,6 +174,12 @@ impl SnapshotReceiver {
                 Ok(Some(ReceivedSnapshot { snapshot, message }))
             }
         }
+    }
+
+    /// Discards the current transfer. Returns the space that the next one may use, if that is known.
+    pub(crate) fn make_room(&mut self) -> Option<u64> {
+        self.arriving = None;
+        Headroom::new(self.place.0.clone()).free_bytes()
     }
 
     /// Discards the current transfer if its snapshot's index is at most `index`.

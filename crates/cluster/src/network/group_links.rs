@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_links::{Class, NodeId};
-use mnemon_replica::{Member, Placed, RaftReplica, Status, TransferError};
+use mnemon_replica::{LogMemory, Member, Placed, RaftReplica, SnapshotOffer, Status, TransferError};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -132,6 +132,21 @@ impl GroupLinks {
         self.numbers.node_of(number).is_some_and(|node| self.peers.can_reach(node))
     }
 
+    /// Sends one request of a snapshot transfer, and blocks until the reply.
+    fn transfer(&self, to: u64, request: &Request) -> Result<(), TransferError> {
+        let node = self.numbers.node_of(to);
+        let node =
+            node.ok_or_else(|| TransferError::Link("the receiving node's address is unknown".to_owned()))?;
+        let reply = self.peers.block_on(self.peers.links().call(node, encode(request), PART_WITHIN));
+        match decode::<Reply>(&reply.map_err(|cause| TransferError::Link(cause.to_string()))?) {
+            Some(Reply::Taken) => Ok(()),
+            Some(Reply::Shortage(shortage)) => Err(TransferError::Shortage(shortage)),
+            Some(Reply::Refused(cause) | Reply::Later(cause)) => Err(TransferError::Rejected(cause)),
+            Some(Reply::NoCopy) => Err(TransferError::Rejected("its replica is not open".to_owned())),
+            _ => Err(TransferError::Rejected("unexpected reply from the receiving node".to_owned())),
+        }
+    }
+
     fn send_on(&self, class: Class, to: u64, mut frame: Vec<u8>) {
         if let Some(node) = self.numbers.node_of(to) {
             let own = self.own.load(Ordering::Relaxed);
@@ -187,17 +202,16 @@ impl mnemon_replica::Links for GroupLinks {
         })
     }
 
+    fn log_memory(&self) -> Arc<LogMemory> {
+        self.peers.log_memory.clone()
+    }
+
+    fn offer_snapshot(&self, to: u64, offer: SnapshotOffer) -> Result<(), TransferError> {
+        self.transfer(to, &Request::SnapshotOffer { group: self.group, offer })
+    }
+
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
-        let node = self.numbers.node_of(to);
-        let node =
-            node.ok_or_else(|| TransferError::Link("the receiving node's address is unknown".to_owned()))?;
-        let request = encode(&Request::Part { group: self.group, part });
-        let reply = self.peers.block_on(self.peers.links().call(node, request, PART_WITHIN));
-        match decode::<Reply>(&reply.map_err(|cause| TransferError::Link(cause.to_string()))?) {
-            Some(Reply::Taken) => Ok(()),
-            Some(Reply::Refused(cause)) => Err(TransferError::Rejected(cause)),
-            _ => Err(TransferError::Rejected("unexpected reply from the receiving node".to_owned())),
-        }
+        self.transfer(to, &Request::Part { group: self.group, part })
     }
 
     fn unreachable_ms(&self, member: u64) -> Option<u64> {

@@ -9,7 +9,7 @@ use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
 use mnemon_distribution::DownReason;
 use mnemon_links::{Links, NodeId, Reachability};
-use mnemon_replica::{LogExtent, Member};
+use mnemon_replica::{LogExtent, LogMemory, Member};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -65,6 +65,8 @@ pub(crate) struct Peers {
     /// The members of the main group.
     pub(crate) members: Arc<MemberMap>,
     pub(crate) introductions: Introductions,
+    /// The memory of the entries that this node's replicas retain for the other nodes.
+    pub(crate) log_memory: Arc<LogMemory>,
     /// Members to which there is no connection.
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
@@ -100,6 +102,7 @@ impl Peers {
             beacon,
             members: Arc::default(),
             introductions: Introductions::default(),
+            log_memory: Arc::default(),
             absent: RwLock::default(),
             met: Mutex::default(),
             shut_down: Mutex::default(),

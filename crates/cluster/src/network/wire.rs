@@ -1,7 +1,7 @@
 //! The messages between nodes, and their encoding.
 
 use mnemon_control::FormatLevel;
-use mnemon_replica::{Footprint, LogSummary, Member, Survivors};
+use mnemon_replica::{Footprint, LogSummary, Member, Shortage, SnapshotOffer, Survivors};
 use mnemon_table::RemoteError;
 use mnemon_table::router::Protocol;
 use serde::{Deserialize, Serialize};
@@ -104,6 +104,8 @@ pub(crate) enum Request {
     Disconnecting,
     /// The sender withdraws its `Leaving`. Older versions reject this.
     Staying,
+    /// Report whether the receiver has room for a snapshot. Sent from format level 19 on.
+    SnapshotOffer { group: u32, offer: SnapshotOffer },
 }
 
 impl Request {
@@ -112,6 +114,7 @@ impl Request {
         match self {
             Self::JoinGroup { group, .. }
             | Self::Part { group, .. }
+            | Self::SnapshotOffer { group, .. }
             | Self::Remove { group, .. }
             | Self::RemoveSender { group }
             | Self::DemoteSender { group }
@@ -167,6 +170,8 @@ pub(crate) enum Reply {
     Heard(bool),
     /// The reply to [`Request::SentinelReport`].
     SentinelReport(Option<(u16, ByteBuf)>),
+    /// The node has no room for a snapshot. Sent from format level 19 on.
+    Shortage(Shortage),
 }
 
 /// Subscriber counts of the sending node.

@@ -131,6 +131,7 @@ pub(crate) async fn hand_over_on_request(copy: &GroupCopy, from: NodeId) -> Repl
     let (now, lags) = (copy.member.status().borrow().clone(), copy.member.follower_lags());
     let is_ready = |voter: &u64| {
         copy.links.numbers().node_of(*voter) == Some(from)
+            && !copy.member.is_sending_snapshot()
             && lags.get(voter).is_none_or(|lag| lag.ms <= LAG_MAX_MS)
     };
     match now.voters.iter().copied().find(is_ready) {

@@ -23,12 +23,15 @@ pub(crate) struct FailedReplicas {
     unusable: Mutex<BTreeSet<u32>>,
     /// Groups whose directory has been moved aside since the node started.
     replaced: Mutex<BTreeSet<u32>>,
+    /// Groups whose replica could not be opened for lack of disk space.
+    pub(crate) without_space: Mutex<BTreeSet<u32>>,
 }
 
 impl FailedReplicas {
     pub(crate) fn forget(&self, group: u32) {
         self.unusable.lock().remove(&group);
         self.replaced.lock().remove(&group);
+        self.without_space.lock().remove(&group);
     }
 }
 
@@ -42,6 +45,9 @@ impl GroupController {
         let copies = self.copies.clone();
         blocking(move || {
             let result = step();
+            if result.as_ref().is_err_and(GroupError::is_disc_full) {
+                copies.failed.without_space.lock().insert(group);
+            }
             if result.as_ref().is_err_and(GroupError::is_damage) {
                 copies.failed.unusable.lock().insert(group);
             } else {

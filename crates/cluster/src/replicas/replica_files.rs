@@ -69,6 +69,7 @@ impl GroupController {
             }
             started?;
         }
+        self.copies.failed.without_space.lock().remove(&group);
         Ok(member)
     }
 

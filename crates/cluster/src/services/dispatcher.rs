@@ -4,8 +4,9 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
-use mnemon_replica::RaftReplica;
+use mnemon_replica::{RaftReplica, Shortage};
 use mnemon_store::Replica as _;
 use mnemon_table::{Catalog, TableError};
 
@@ -209,7 +210,16 @@ async fn handle_group_request(
 ) -> Reply {
     match request {
         Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
-        Request::Part { part, .. } => receive_snapshot_part(copy, from.node, part).await,
+        Request::Part { part, .. } => {
+            let level = main.status().borrow().level;
+            receive_snapshot_part(copy, from.node, part, level).await
+        }
+        Request::SnapshotOffer { offer, .. } => {
+            match mnemon_platform::spawn_blocking(move || copy.member.check_offer(offer)).await {
+                Ok(checked) => checked.map_or_else(Reply::Shortage, |()| Reply::Taken),
+                Err(stopped) => Reply::Refused(stopped.to_string()),
+            }
+        }
         Request::Remove { number, .. } => remove(&copy, number).await,
         Request::IsMember { number, .. } if copy.member.status().borrow().was_removed(number) => {
             remove(&copy, number).await
@@ -248,12 +258,15 @@ fn answer_process(services: Option<&Services>, from: &Peer, request: &[u8]) -> B
     })
 }
 
-async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
+async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>, level: FormatLevel) -> Reply {
     let Some(number) = copy.links.numbers().number_of(from) else {
         return Reply::Refused("snapshot rejected: the sender is not a member of the group".to_owned());
     };
     match mnemon_platform::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
         Ok(Ok(())) => Reply::Taken,
+        Ok(Err(cause)) if cause.is_disc_full() && level >= FormatLevel::SNAPSHOT_OFFERS => {
+            Reply::Shortage(Shortage::Space(None))
+        }
         Ok(Err(cause)) => Reply::Refused(cause.to_string()),
         Err(stopped) => Reply::Refused(stopped.to_string()),
     }

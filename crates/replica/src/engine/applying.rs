@@ -13,6 +13,25 @@ use crate::proposals::Answer;
 const RESULTS_CAPACITY_MAX: usize = 1024;
 
 impl Engine {
+    /// Applies the entries that were evicted when the log was opened. Must be called before the first input.
+    pub(crate) fn replay(&mut self) -> Result<(), GroupError> {
+        let (last, max_bytes) = (self.member.log().memory_start(), self.context.timing.window_bytes());
+        if self.context.shared.applied() >= last {
+            return Ok(());
+        }
+        while self.context.shared.applied() < last
+            && let Some(read) =
+                self.journal.read(self.context.shared.applied() + 1, self.member.log(), max_bytes)
+        {
+            self.unapplied.extend(read.run()?);
+            self.apply_committed(Runner::Thread)?;
+        }
+        if self.may_campaign() {
+            self.member.campaign_if_sole_voter(self.base.own);
+        }
+        Ok(())
+    }
+
     /// Applies committed entries and replies to their callers. If `runner` is the async task, stops before an
     /// entry that may be slow to apply.
     pub(super) fn apply_committed(&mut self, runner: Runner) -> Result<(), GroupError> {

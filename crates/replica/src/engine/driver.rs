@@ -151,6 +151,9 @@ impl Driver {
     }
 
     fn serve(&self, state: &mut MutexGuard<'_, State>, inbox: &Receiver<Input>) -> Result<(), GroupError> {
+        if let State::Running(engine) = &mut **state {
+            engine.replay()?;
+        }
         let (mut first, mut next_tick_ms) = (None, None);
         while let State::Running(engine) = &mut **state {
             engine.context.shared.stall.set_working(true);
@@ -279,13 +282,15 @@ impl Driver {
                 }
                 engine.work_on(Runner::Task)?;
             }
-            let has_long_work = !engine.jobs.is_empty() || engine.member.log().is_snapshot_wanted();
+            let log = engine.member.log();
+            let has_long_work =
+                !engine.jobs.is_empty() || log.is_snapshot_wanted() || engine.retention.awaits_read(log);
             Ok(if engine.postponed.is_some() || has_long_work {
                 Progress::LeftToThread
             } else if engine.is_interrupted() {
                 Progress::Sent
             } else {
-                engine.trim_log();
+                engine.retention.trim(&mut engine.member, engine.context.shared.applied());
                 Progress::Done { lingers: engine.next_send_ms().is_some() }
             })
         });

@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use super::driver::Runner;
+use super::snapshots::Integrity;
 use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
 use crate::directory::UnpublishedSnapshot;
 use crate::error::GroupError;
@@ -78,6 +79,7 @@ impl Engine {
             self.reads.ask(readers, self.now_ms());
         }
         self.fail_overdue();
+        self.check_catch_ups();
         let is_due = self.ticks.is_multiple_of(FULL_DISC_TICKS);
         self.installing.take_if(|_| is_due).map_or(Ok(()), |installing| self.install(installing))
     }
@@ -98,6 +100,7 @@ impl Engine {
         }
         let Installing { snapshot, work, deferred, .. } = *installing;
         self.base = snapshot.snapshot;
+        (self.integrity, self.saved_row_bytes) = (Integrity::Trusted, None);
         // Delete the unused staged files before the slow load.
         drop(snapshot.files);
         self.discard_obsolete_transfer();

@@ -2,11 +2,14 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use crate::catch_up::SnapshotOffer;
 use crate::error::TransferError;
+use crate::log_memory::LogMemory;
 use crate::members::Member;
 
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
@@ -31,6 +34,19 @@ pub trait Links: Send + Sync + 'static {
     /// The cluster's format level, unless this is the main group, which stores it.
     fn format_level(&self) -> Option<mnemon_control::FormatLevel> {
         None
+    }
+
+    /// The memory that the logs of all replicas on this node share.
+    fn log_memory(&self) -> Arc<LogMemory> {
+        Arc::default()
+    }
+
+    /// Asks a member whether it [has room](crate::RaftReplica::check_offer) for a snapshot. Blocks.
+    ///
+    /// # Errors
+    /// The reason why the snapshot must not be sent now.
+    fn offer_snapshot(&self, _to: u64, _offer: SnapshotOffer) -> Result<(), TransferError> {
+        Ok(())
     }
 
     /// Sends one part of a snapshot and blocks until the member has received it.

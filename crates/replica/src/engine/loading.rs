@@ -44,6 +44,8 @@ impl Engine {
             .map(|copy| copy.id())
             .filter(|table| !stays_reserved(*table) && !is_reported(*table))
             .for_each(watch);
+        // Free the rows of dropped tables before their successors are loaded.
+        drop(previous);
         self.remove_unused_trees();
         let loaded = loading.run(&shared.store, |_| 0, |_| ());
         shared.store.check_trees()?;

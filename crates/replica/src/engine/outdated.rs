@@ -18,7 +18,8 @@ impl Engine {
         if self.is_waiting {
             self.journal.withhold_start();
         }
-        if self.may_campaign() {
+        // Evicted entries may change the voters, so the campaign waits for their replay.
+        if self.may_campaign() && self.member.log().memory_start() == self.base.index {
             self.member.campaign_if_sole_voter(self.base.own);
         }
     }

@@ -40,12 +40,8 @@ impl PeerActivity {
 impl Engine {
     /// Whether this leader has received nothing from `member` for at least `within`.
     pub(super) fn is_silent(&self, member: u64, within: Duration) -> bool {
-        member != self.base.own && self.peer_activity.silence(member, self.ticks) >= self.ticks_in(within)
-    }
-
-    fn ticks_in(&self, time: Duration) -> u64 {
-        let tick_ms = self.context.timing.tick.as_millis().max(1);
-        u64::try_from(time.as_millis() / tick_ms).unwrap_or(u64::MAX)
+        member != self.base.own
+            && self.peer_activity.silence(member, self.ticks) >= self.context.timing.ticks_in(within)
     }
 
     /// On the leader, releases the names of members that have been silent for too long.
@@ -58,7 +54,7 @@ impl Engine {
         if self.peer_activity.leads.is_none_or(|(led, _)| led != term) {
             self.peer_activity.leads = Some((term, now));
         }
-        let patience = self.ticks_in(NAME_RELEASE_TIMEOUT);
+        let patience = self.context.timing.ticks_in(NAME_RELEASE_TIMEOUT);
         let is_lost = |member: &u64| {
             let silence = self.peer_activity.silence(*member, now);
             // Repeat while the member holds names, because a proposal may be lost in a leader change.

@@ -55,6 +55,7 @@ impl Engine {
         let is_replicating = self.journal.is_in_ram() && self.member.last_index() > self.member.committed();
         if self.journal.is_syncing()
             || is_replicating
+            || self.retention.is_congested(self.member.log())
             || self.waiting.iter().any(|proposal| proposal.made_at > applied)
         {
             return true;

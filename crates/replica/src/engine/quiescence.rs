@@ -212,6 +212,7 @@ impl Engine {
             && self.jobs.is_empty()
             && matches!(self.writing, super::SnapshotState::None)
             && !self.member.log().is_snapshot_wanted()
+            && self.integrity == super::Integrity::Trusted
             && !self.journal.is_syncing()
             // Only a tick clears the failure, and a sleeping member does not tick.
             && shared.allocation_failure.lock().is_none()

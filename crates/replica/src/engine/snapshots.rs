@@ -1,24 +1,33 @@
-//! Decides when a replica writes a snapshot.
+//! Decides when a replica writes a snapshot, and brings lagging members up to date with it.
 
-use std::fmt::Display;
+use std::time::Duration;
 
-use mnemon_store::StoreError;
+use mnemon_control::FormatLevel;
+use mnemon_store::{Backlog, StoreError};
 use raft::eraftpb::Message;
 
 use super::membership::AWAY_AFTER;
 use super::{Engine, SnapshotState};
+use crate::catch_up::{Observation, Obstacle, Shortage, SnapshotOffer};
 use crate::directory::{SnapshotMeta, place};
-use crate::error::GroupError;
-use crate::snapshots::{Done, Job, Writing};
+use crate::error::{GroupError, TransferError};
+use crate::member::Follower;
+use crate::retention::Demand;
+use crate::snapshots::{Done, Job, Writing, received_bytes, row_bytes};
 use crate::transfer::SendSnapshotJob;
 
-/// A RAM group always retains `snapshot_bytes / MIN_LOG_DIVISOR` bytes of log, because the next leader may
-/// need them for a lagging member.
-const MIN_LOG_DIVISOR: u64 = 16;
-/// Maximum log bytes that a RAM group retains for a member that is catching up.
-const MAX_LOG_BYTES: u64 = 1 << 30;
-/// Ticks between attempts to write or publish a snapshot.
-const RETRY_TICKS: u64 = 20;
+/// A member that is silent for longer is loading a snapshot, or has a problem with an alarm of its own.
+const RESPONDS_WITHIN: Duration = Duration::from_secs(5);
+
+/// Whether the next snapshot may reuse the files of the current one without reading them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Integrity {
+    Trusted,
+    /// A transfer could not read them.
+    Suspect,
+    /// A snapshot that verifies them has been started since.
+    Verifying,
+}
 
 impl Engine {
     /// Handles the result of a job.
@@ -27,14 +36,9 @@ impl Engine {
             // Reporting the failure of a superseded transfer would start another one, which would supersede the
             // running transfer in turn.
             Done::Sent { to, transfer, .. } if self.transfers.get(&to) != Some(&transfer) => {}
-            Done::Sent { to, has_arrived, .. } => {
-                self.member.report_snapshot(to, has_arrived);
-                // Do not delete the sent snapshot while a new one is being written, which may reuse its
-                // files.
-                if has_arrived && self.journal.is_in_ram() && matches!(self.writing, SnapshotState::None) {
-                    self.remove_snapshot();
-                }
-            }
+            Done::Sent { to, result, .. } => self.finish_transfer(to, result),
+            Done::Read(read) => self.retention.finish_read(read, &mut self.member),
+            Done::Spilled(written) => self.retention.finish_spill(written, self.member.log_mut(), self.ticks),
             Done::Compacted => {}
             Done::Written(written) => {
                 let before = std::mem::replace(&mut self.writing, SnapshotState::None);
@@ -43,29 +47,129 @@ impl Engine {
                         self.writing = SnapshotState::Written(from, snapshot);
                     }
                     (Ok(_), _) | (Err(_), SnapshotState::Abandoned) => {}
-                    (Err(cause), _) => self.delay_snapshot(&cause),
+                    (Err(cause), _) => self.delay_snapshot(&cause.into()),
                 }
             }
         }
     }
 
-    /// Starts a transfer of the current snapshot. It supersedes any running transfer to the same member.
+    /// Starts a transfer of the current snapshot, unless earlier ones have just failed. It supersedes any running
+    /// transfer to the same member.
     pub(super) fn send_snapshot(&mut self, message: Message) {
         let to = message.to;
-        let (group, node) = (self.group(), self.node_name(to));
+        if !self.catch_ups.begin(to, &self.retention.loss, self.ticks) {
+            return self.member.report_snapshot(to, false);
+        }
         // The term keeps the IDs unique across restarts, because a restarted member leads only in a new term.
         let transfer = self.transfers.get(&to).map_or(0, |last| last + 1).max(message.term << 32);
-        let store = &self.context.shared.store;
-        match SendSnapshotJob::new(&self.journal.directory, store, message, transfer, node.clone()) {
+        let (store, directory) = (&self.context.shared.store, &self.journal.directory);
+        match SendSnapshotJob::new(directory, store, message, transfer, self.node_name(to)) {
             Ok(sending) => {
+                let level = self.context.links.format_level().unwrap_or(self.machine.level);
+                let offer = (level >= FormatLevel::SNAPSHOT_OFFERS).then(|| SnapshotOffer {
+                    file_bytes: received_bytes(&directory.manifest().checkpoints, store),
+                    row_bytes: self.saved_row_bytes.unwrap_or_else(|| row_bytes(store)),
+                });
                 self.transfers.insert(to, transfer);
-                self.jobs.push(Job::Send(Box::new(sending)));
+                self.jobs.push(Job::Send(Box::new(sending), offer));
             }
-            Err(cause) => {
-                tracing::debug!(group, node, %cause, "cannot open the snapshot for sending; retrying");
-                self.member.report_snapshot(to, false);
+            Err(GroupError::Store(cause)) => {
+                tracing::warn!(group = self.group(), %cause, "cannot open the snapshot for sending");
+                self.finish_transfer(to, Err(TransferError::Unreadable(cause)));
             }
+            Err(_) => self.member.report_snapshot(to, false),
         }
+    }
+
+    fn finish_transfer(&mut self, to: u64, result: Result<(), TransferError>) {
+        self.member.report_snapshot(to, result.is_ok());
+        let Err(cause) = result else {
+            self.catch_ups.record_delivery(to);
+            // Do not delete the sent snapshot while a new one is being written, which may reuse its files.
+            if self.journal.is_in_ram() && matches!(self.writing, SnapshotState::None) {
+                self.remove_snapshot();
+            }
+            return;
+        };
+        let shared = &self.context.shared;
+        let has_shrunk = || {
+            shared.applied() > self.base.index
+                && self.saved_row_bytes.is_none_or(|saved| row_bytes(&shared.store) < saved - saved / 16)
+        };
+        match cause {
+            TransferError::Unreadable(_) => {
+                self.integrity = Integrity::Suspect;
+                self.member.log_mut().forget_snapshot();
+            }
+            // A new snapshot may fit, because rows were deleted.
+            TransferError::Shortage(_) if has_shrunk() => self.member.log().request_snapshot(),
+            _ => {}
+        }
+        self.catch_ups.fail(to, cause.into(), self.ticks);
+    }
+
+    /// Publishes which members fail to catch up. If the cause is on this leader, lets another voter try.
+    pub(super) fn check_catch_ups(&mut self) {
+        let (shared, timing, tick) = (self.context.shared.clone(), self.context.timing, self.ticks);
+        let has_no_space =
+            self.installing.is_some() || self.journal.no_space_cause().is_some() || shared.store.is_stalled();
+        shared.catch_up.lock().awaits_space = has_no_space && !self.member.is_leader();
+        if !tick.is_multiple_of(timing.election_ticks as u64) {
+            return;
+        }
+        let observe = |follower: Follower| {
+            let unreachable_ms = self.context.links.unreachable_ms(follower.number);
+            Observation {
+                follower,
+                is_responsive: unreachable_ms.is_none()
+                    && !self.is_silent(follower.number, RESPONDS_WITHIN)
+                    && !self.full_discs.has(follower.number),
+                has_snapshot: self.member.log().has_snapshot_for(follower.number),
+                is_away: unreachable_ms.is_some_and(|ms| u128::from(ms) >= AWAY_AFTER.as_millis()),
+            }
+        };
+        let followers = self.member.followers();
+        let observations = Vec::from_iter(followers.iter().copied().map(observe));
+        self.catch_ups.check(&observations, (self.member.committed(), self.member.last_index()), tick);
+        let mut report = shared.catch_up.lock();
+        report.failing = self.catch_ups.failing(tick).collect();
+        report.is_sending_snapshot = followers.iter().any(|of| self.catch_ups.has_begun(of.number));
+        drop(report);
+        let is_fit =
+            |number| self.member.voters().voters.contains(&number) && !self.catch_ups.is_behind(number);
+        let next = observations.iter().find(|of| of.is_responsive && is_fit(of.follower.number));
+        if let Some(next) =
+            next.map(|of| of.follower.number).filter(|_| self.catch_ups.needs_other_leader(tick))
+        {
+            let (group, node) = (self.group(), self.node_name(next));
+            tracing::warn!(
+                group,
+                node,
+                "cannot bring a replica up to date; transferring leadership to another node"
+            );
+            self.catch_ups.record_hand_over(tick);
+            self.hand_over(next);
+        }
+    }
+
+    /// Reduces the log to its limits, and reads the evicted entries that followers need.
+    pub(super) fn retain_log(&mut self) -> Result<(), GroupError> {
+        if !self.retention.is_due(self.member.log(), self.ticks) {
+            return Ok(());
+        }
+        let mut present = self.member.followers();
+        // A member is silent while it loads a snapshot, and a short disconnection must not waste that.
+        present.retain(|of| match self.context.links.unreachable_ms(of.number) {
+            None => self.catch_ups.has_begun(of.number) || !self.is_silent(of.number, AWAY_AFTER),
+            Some(_) => self.catch_ups.has_begun(of.number),
+        });
+        let next_snapshot = match &self.writing {
+            SnapshotState::Writing(from) | SnapshotState::Written(from, _) => Some(from.index),
+            SnapshotState::None | SnapshotState::Abandoned => None,
+        };
+        let (store, applied) = (&self.context.shared.store, self.context.shared.applied());
+        let demand = Demand { store, applied, present: &present, next_snapshot, tick: self.ticks };
+        self.retention.update((&mut self.member, &mut self.journal), &demand, &mut self.jobs)
     }
 
     /// Frees the disk space of an incomplete transfer that is not newer than the current snapshot. Its sender
@@ -77,8 +181,18 @@ impl Engine {
         }
     }
 
-    fn delay_snapshot(&mut self, cause: &dyn Display) {
-        self.next_snapshot = self.ticks + RETRY_TICKS;
+    /// Records a failed attempt to write a snapshot, whose files must have been removed.
+    fn delay_snapshot(&mut self, cause: &GroupError) {
+        self.schedule.record_failure(&self.journal.directory, self.ticks * self.context.timing.tick_ms());
+        self.catch_ups.write_failure = Some(match cause {
+            _ if cause.is_disc_full() => Obstacle::LeaderShortage(Shortage::Space(None)),
+            // The rows that were overwritten during the write took too much memory.
+            GroupError::Store(StoreError::SnapshotExpired(_)) => {
+                Obstacle::LeaderShortage(Shortage::Memory(None))
+            }
+            _ => Obstacle::Unwritable(cause.to_string()),
+        });
+        self.saved_row_bytes = None;
         tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
              succeeds");
     }
@@ -86,7 +200,7 @@ impl Engine {
     /// Publishes a finished snapshot. On a full disk, it is discarded, so that a later and smaller one can fit.
     fn publish_snapshot(&mut self) -> Result<(), GroupError> {
         let SnapshotState::Written(from, snapshot) = &self.writing else { return Ok(()) };
-        if !self.journal.is_durable(*from) || self.ticks < self.next_snapshot {
+        if !self.journal.is_durable(*from) {
             return Ok(());
         }
         match self.journal.publish(snapshot, *from) {
@@ -100,27 +214,35 @@ impl Engine {
         }
         self.base = snapshot.snapshot.clone();
         self.writing = SnapshotState::None;
+        self.schedule.record_success(&self.journal.directory, self.ticks * self.context.timing.tick_ms());
+        self.catch_ups.write_failure = None;
+        if self.integrity == Integrity::Verifying {
+            self.integrity = Integrity::Trusted;
+        }
         self.discard_obsolete_transfer();
         self.remove_unused_trees();
-        let unneeded = self.member.min_active_match_index();
-        self.member.log_mut().set_snapshot(self.base.mark(), unneeded);
+        self.member.log_mut().set_snapshot(self.base.mark());
+        self.retention.invalidate();
         Ok(())
     }
 
     /// Publishes a finished snapshot, and starts one when the log has grown or a member needs it.
     pub(super) fn make_snapshot(&mut self) -> Result<(), GroupError> {
         self.publish_snapshot()?;
-        let index = self.context.shared.applied();
-        let is_wanted = self.member.log().is_snapshot_wanted();
-        if self.journal.is_in_ram() && !is_wanted {
-            self.shorten_log(index);
+        let (index, needs_repair) = (self.context.shared.applied(), self.integrity != Integrity::Trusted);
+        let is_wanted = needs_repair || self.member.log().is_snapshot_wanted();
+        let is_log_full = self.full_discs.has(self.base.own) && self.journal.written() > 0;
+        let may_start = matches!(self.writing, SnapshotState::None)
+            && self.ticks >= self.next_snapshot
+            && (index > self.base.index || needs_repair)
+            && (is_wanted || is_log_full || !self.awaits_second_voter());
+        if !may_start || self.unlogged_change().is_some() {
+            return Ok(());
         }
-        let needs_space = self.full_discs.has(self.base.own) && self.journal.written() > 0;
-        let is_large =
-            self.has_unsaved_trees() || self.journal.written() >= self.context.timing.snapshot_bytes;
-        let is_due = is_wanted || needs_space || is_large && !self.awaits_second_voter();
-        let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
-        if !is_due || !may_start || self.unlogged_change().is_some() || index <= self.base.index {
+        let (store, now_ms) = (&self.context.shared.store, self.ticks * self.context.timing.tick_ms());
+        let is_wanted = is_wanted || self.has_unsaved_trees();
+        let backlog = Backlog { log_bytes: self.journal.written(), is_log_full, is_wanted };
+        if !self.schedule.is_due(store, &self.journal.directory, backlog, now_ms) {
             return Ok(());
         }
         if !self.machine.transactions.fits_in_snapshot() {
@@ -128,24 +250,26 @@ impl Engine {
             return Ok(());
         }
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };
-        let log = self.member.log();
-        let Some(from) = self.journal.carry(log.hard(), log.after(index))? else { return Ok(()) };
-        if needs_space {
+        let Some(from) = self.journal.carry(self.member.log(), index)? else { return Ok(()) };
+        if is_log_full {
             self.journal.directory.use_reserve();
-            self.next_snapshot = self.ticks + RETRY_TICKS;
         }
-        let tables = match self.context.shared.store.group_snapshot() {
+        let tables = match store.group_snapshot() {
             Err(cause @ StoreError::DiscFull(_)) => {
                 self.remove_unused_trees();
-                self.delay_snapshot(&cause);
+                self.delay_snapshot(&cause.into());
                 return Ok(());
             }
             tables => tables?,
         };
+        self.saved_row_bytes = Some(row_bytes(store));
         let snapshot = self.describe_snapshot(index, term, tables.tables());
         let known = self.journal.directory.manifest().checkpoints.clone();
-        let place = place(&self.journal.directory);
-        self.jobs.push(Job::Write(Box::new(Writing { snapshot, tables, known, place })));
+        let writing = Box::new(Writing { snapshot, tables, known, place: place(&self.journal.directory) });
+        if needs_repair {
+            self.integrity = Integrity::Verifying;
+        }
+        self.jobs.push(if needs_repair { Job::Repair(writing) } else { Job::Write(writing) });
         self.writing = SnapshotState::Writing(from);
         Ok(())
     }
@@ -163,38 +287,9 @@ impl Engine {
         }
     }
 
-    /// Limits the log size of a RAM group, whose members never restart from a snapshot. The log is short
-    /// while all members keep up, and grows to `snapshot_bytes` while one is down. It may grow further while
-    /// a member catches up, because that member would otherwise need one snapshot after another.
-    fn shorten_log(&mut self, applied: u64) {
-        let usual = self.context.timing.snapshot_bytes;
-        // A member is silent while it loads a snapshot.
-        let is_present = |member| {
-            self.context.links.unreachable_ms(member).is_none() && !self.is_silent(member, AWAY_AFTER)
-        };
-        let by_all = self.member.min_match_index(|_| true);
-        let by_present =
-            if self.member.log().bytes() > usual { self.member.min_match_index(is_present) } else { 0 };
-        let log = self.member.log_mut();
-        log.shorten(by_all.min(applied), usual / MIN_LOG_DIVISOR);
-        log.shorten(by_present.min(applied), usual);
-        log.shorten(applied, usual.max(MAX_LOG_BYTES));
-    }
-
-    /// Drops the few entries that a busy RAM group has just outgrown. The task calls this after each turn, so
-    /// that their memory is reused at once by the thread that allocated it. A long log is left to
-    /// [`Self::shorten_log`].
-    pub(super) fn trim_log(&mut self) {
-        let retained = self.context.timing.snapshot_bytes / MIN_LOG_DIVISOR;
-        if (retained..2 * retained).contains(&self.member.log().bytes()) {
-            let unneeded = self.member.min_match_index(|_| true).min(self.context.shared.applied());
-            self.member.log_mut().shorten(unneeded, retained);
-        }
-    }
-
     /// Frees the disk space of a snapshot that a RAM group wrote for a joining member.
     pub(super) fn remove_snapshot(&mut self) {
-        self.base.index = 0;
+        (self.base.index, self.integrity) = (0, Integrity::Trusted);
         self.member.log_mut().forget_snapshot();
         if let Err(cause) = self.journal.remove_snapshot(&self.base) {
             tracing::warn!(%cause, "cannot delete a snapshot of RAM tables from disk");

@@ -49,7 +49,7 @@ impl Storm {
     }
 }
 
-fn used(disc: &FaultyDisc) -> u64 {
+pub(super) fn used(disc: &FaultyDisc) -> u64 {
     disc.names().iter().filter_map(|name| disc.bytes(name)).map(|bytes| bytes.len() as u64).sum()
 }
 

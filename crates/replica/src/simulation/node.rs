@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_disc::LogConfig;
 use mnemon_disc::log::{Committer, Preparer};
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver as Awaited;
 
 use super::{ELECTION_TICKS, TICK_MS};
+use crate::catch_up::SnapshotOffer;
 use crate::directory::{GroupDirectory, Membership};
 use crate::engine::{Engine, Input, Links};
 use crate::error::TransferError;
@@ -26,6 +28,8 @@ use crate::proposals::Answer;
 use crate::raft_replica::RaftReplica;
 use crate::snapshots::Job;
 use crate::timing::Timing;
+
+pub(super) const SNAPSHOT_BYTES: u64 = 8 << 10;
 
 pub(super) type Frames = Arc<Mutex<Vec<(u64, u64, Vec<u8>)>>>;
 pub(super) type Present = Arc<Mutex<HashMap<u64, Arc<RaftReplica>>>>;
@@ -38,6 +42,18 @@ pub(super) struct TestLinks {
     pub(super) has_urgent_link: AtomicBool,
     /// The members that the engine has last reported.
     pub(super) members: Mutex<Vec<Member>>,
+    /// The number of snapshots offered.
+    pub(super) offers: AtomicU64,
+}
+
+impl TestLinks {
+    fn receiver(&self, member: u64) -> Result<Arc<RaftReplica>, TransferError> {
+        self.present
+            .lock()
+            .get(&member)
+            .cloned()
+            .ok_or_else(|| TransferError::Link("it is not there".to_owned()))
+    }
 }
 
 impl Links for TestLinks {
@@ -57,18 +73,27 @@ impl Links for TestLinks {
         }
     }
 
+    fn format_level(&self) -> Option<FormatLevel> {
+        Some(FormatLevel::NEWEST)
+    }
+
+    fn offer_snapshot(&self, to: u64, offer: SnapshotOffer) -> Result<(), TransferError> {
+        self.offers.fetch_add(1, Ordering::Relaxed);
+        self.receiver(to)?.check_offer(offer).map_err(TransferError::Shortage)
+    }
+
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
-        let receiver = self.present.lock().get(&to).cloned();
-        let receiver = receiver.ok_or_else(|| TransferError::Link("it is not there".to_owned()))?;
-        receiver.receive_part(self.from, &part).map_err(|cause| TransferError::Rejected(cause.to_string()))
+        self.receiver(to)?
+            .receive_part(self.from, &part)
+            .map_err(|cause| TransferError::Rejected(cause.to_string()))
     }
 
     fn has_caught_up(&self, _member: u64, _within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         Box::pin(std::future::ready(true))
     }
 
-    fn unreachable_ms(&self, _member: u64) -> Option<u64> {
-        None
+    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+        self.receiver(member).is_err().then_some(0)
     }
 
     fn members_changed(&self, members: &[Member]) {
@@ -180,12 +205,13 @@ impl Node {
             present: present.clone(),
             has_urgent_link: AtomicBool::new(false),
             members: Mutex::default(),
+            offers: AtomicU64::new(0),
         });
         let timing = Timing {
             tick: Duration::from_millis(TICK_MS),
             election_ticks: ELECTION_TICKS,
             request_timeout: Duration::from_secs(1_000_000),
-            snapshot_bytes: 8 << 10,
+            snapshot_bytes: SNAPSHOT_BYTES,
             busy_poll: Duration::ZERO,
         };
         let setup = Setup { store, links: exit.clone(), watcher: None, clock: None, timing, in_ram: false };
@@ -194,6 +220,7 @@ impl Node {
         let mut opening =
             RaftReplica::open_with(directory, setup, channel(), Waker::noop().clone(), log).unwrap();
         opening.engine.load().unwrap();
+        opening.engine.replay().unwrap();
         let raft_replica = opening.member().clone();
         let opened = opening.opened.unwrap();
         present.lock().insert(self.number, raft_replica.clone());

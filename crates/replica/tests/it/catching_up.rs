@@ -1,16 +1,13 @@
 //! A member of a RAM group that catches up by a snapshot.
 
-use mnemon_store::{Clock, Fence, GuardedChange, Replica, SystemClock};
+use mnemon_store::{Fence, GuardedChange, Replica};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, TermRef};
 
 use crate::network::{Group, wait_until};
 
-/// Number of writes. The log retains a third of them.
+/// Number of writes. The log in memory retains a third of them.
 const WRITES: u32 = 200;
-/// The duration of the snapshot transfer: several election timeouts, because the Raft library resets its
-/// record of active followers after each timeout.
-const TRANSFER_MS: u64 = 350;
 
 /// The number of snapshots that a returning member needs to catch up.
 fn snapshots_needed() -> usize {
@@ -22,27 +19,19 @@ fn snapshots_needed() -> usize {
     let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
     // Ignore errors, because a write may be refused during an election.
     let write = || (0..WRITES).for_each(|_| drop(runtime.block_on(table.write(record.as_ref()))));
-    let write_for = |ms| {
-        let until_ms = SystemClock.now_ms() + ms;
-        let is_over = || {
-            write();
-            SystemClock.now_ms() > until_ms
-        };
-        wait_until(is_over, String::new);
-    };
     let held = group.hold_snapshots();
     group.cut_off(3);
-    write_for(TRANSFER_MS);
+    write();
     group.cut_off(0);
     wait_until(|| group.snapshots_sent() > 0, || "no snapshot is sent".to_owned());
-    write_for(TRANSFER_MS);
+    write();
     drop(held);
     group.assert_equal();
     group.snapshots_sent()
 }
 
 #[test]
-fn what_is_written_while_a_snapshot_is_sent_stays_in_the_log() {
+fn what_is_written_while_a_snapshot_is_sent_is_spilled_and_sent_after_it() {
     // Retry, because on a busy machine the leader may change, and the new leader sends another snapshot.
     assert!((0..10).any(|_| snapshots_needed() == 1));
 }
