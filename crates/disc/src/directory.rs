@@ -313,7 +313,8 @@ impl DataDirectory {
 
 /// Whether `name` is a segment, manifest, checkpoint or the log's marker, which occur only in a node's data
 /// directory.
-pub(crate) fn is_data_file(name: &str) -> bool {
+#[must_use]
+pub fn is_data_file(name: &str) -> bool {
     is_log_file(name) || parse_manifest_name(name).is_some() || parse_checkpoint_name(name).is_some()
 }
 

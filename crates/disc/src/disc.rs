@@ -139,7 +139,10 @@ pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<
 }
 
 /// Atomically and durably replaces the file `name` with `bytes` by writing and renaming a temporary file.
-pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
+///
+/// # Errors
+/// `Io`.
+pub fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
     replace_with(disc, name, bytes, |draft| disc.create(draft, 0))
 }
 

@@ -5,10 +5,12 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 use crate::disc::{Disc, read_whole, replace};
 use crate::error::DiscError;
 use crate::fixed_file::FixedFile;
+use crate::salvage::Salvage;
 
 pub(crate) const IDENTITY_NAME: &str = "node";
 /// The format version of the data directory as a whole. It is incremented when older versions can no longer
@@ -42,6 +44,33 @@ impl NodeId {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         Self(bytes)
+    }
+
+    /// Reads the ID of a directory's owner, whatever the state of its other files.
+    ///
+    /// # Errors
+    /// `Io`, `Corrupt`, `UnknownFormat`.
+    pub fn of(disc: &dyn Disc) -> Result<Self, DiscError> {
+        read(disc)
+    }
+
+    /// Writes a damaged or missing file `node` again, if a valid manifest names the owner. Returns the file's error if it
+    /// did.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn restore(disc: &Arc<dyn Disc>) -> Result<Option<DiscError>, DiscError> {
+        let Some(cause) =
+            read(&**disc).err().filter(|cause| !matches!(cause, DiscError::UnknownFormat { .. }))
+        else {
+            return Ok(None);
+        };
+        match Salvage::of(disc.clone()) {
+            Ok(salvage) if salvage.manifest().is_some() => {
+                write(&**disc, salvage.node()).map(|()| Some(cause))
+            }
+            _ => Ok(None),
+        }
     }
 }
 

@@ -30,9 +30,9 @@ pub mod testing;
 pub mod time;
 pub mod volume;
 
-pub use directory::{DataDirectory, REPAIR_MARK, is_storage_file};
+pub use directory::{DataDirectory, REPAIR_MARK, is_data_file, is_storage_file};
 pub use directory_report::{DirectoryReport, FileKind, FileReport};
-pub use disc::{Disc, DiscFile};
+pub use disc::{Disc, DiscFile, replace};
 pub use dry_run::DryRun;
 pub use error::DiscError;
 pub use fs_disc::FsDisc;

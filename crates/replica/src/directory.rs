@@ -4,11 +4,11 @@
 //! term, the hard state at that time, and the metadata of the state machine and the store.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
-use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
+use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
 use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,7 @@ use crate::failover::Failover;
 use crate::group_storage::GroupStorage;
 use crate::log::SnapshotMark;
 use crate::members::Member;
+use crate::quarantine::Estimates;
 use crate::registry::ReplicaRegistry;
 use crate::snapshots::Writing;
 use crate::staging::Staging;
@@ -179,6 +180,9 @@ impl GroupDirectory {
     /// # Errors
     /// `Disc`, `Damaged`.
     pub fn on(disc: Arc<dyn Disc>, random: impl FnOnce() -> [u8; 16]) -> Result<Self, GroupError> {
+        if let Some(cause) = NodeId::restore(&disc)? {
+            tracing::warn!(%cause, "restored the ID of a replica's directory from its manifest");
+        }
         let directory = DataDirectory::on(disc, random)?;
         // Falling back to an older manifest could restore an older vote.
         if let Some(cause) = directory.damaged().first() {
@@ -186,8 +190,46 @@ impl GroupDirectory {
         }
         let meta = &directory.manifest().meta;
         let snapshot = if meta.is_empty() { None } else { Some(SnapshotMeta::read(meta)?) };
+        // A member publishes its first snapshot before it opens its log. Taking it for a new one would reuse its ID.
+        if snapshot.is_none()
+            && let Some(file) = data_files(&**directory.disc())?.first()
+        {
+            return Err(GroupError::Damaged(format!("the manifest is missing, although {file} exists")));
+        }
         Staging::remove_all(&**directory.disc());
         Ok(Self { directory, snapshot })
+    }
+
+    /// The node ID of a directory that cannot be opened.
+    ///
+    /// # Errors
+    /// `Disc`.
+    pub fn node_at(path: &Path) -> Result<u128, GroupError> {
+        Ok(u128::from_be_bytes(NodeId::of(&*volume::current().open(path)?)?.0))
+    }
+
+    /// Renames the member's files in a closed directory to `old-N.NAME`, and returns the path of one of them. The
+    /// directory keeps its node ID and its subdirectories. If this is interrupted, the remaining files must not be used.
+    ///
+    /// # Errors
+    /// `Disc`.
+    pub fn set_aside(path: &Path) -> Result<Option<PathBuf>, GroupError> {
+        let disc = volume::current().open(path)?;
+        let names = list(&*disc)?;
+        let mut prefixes = (1..=names.len() + 1).map(|number| format!("old-{number}."));
+        let prefix =
+            prefixes.find(|prefix| !names.iter().any(|name| name.starts_with(prefix))).unwrap_or_default();
+        let files = data_files(&*disc)?;
+        for file in &files {
+            let renamed = disc.rename(file, &format!("{prefix}{file}"));
+            renamed.map_err(|cause| DiscError::Io {
+                operation: "rename",
+                file: file.clone(),
+                cause: cause.into(),
+            })?;
+        }
+        Estimates::remove(&*disc);
+        Ok(files.last().map(|file| path.join(format!("{prefix}{file}"))))
     }
 
     /// The directory's permanent node ID.
@@ -321,6 +363,19 @@ impl GroupDirectory {
         let snapshot = self.snapshot.ok_or(GroupError::NotMember)?;
         Ok((self.directory, snapshot))
     }
+}
+
+fn list(disc: &dyn Disc) -> Result<Vec<String>, DiscError> {
+    let file = "the replica's directory".to_owned();
+    disc.list().map_err(|cause| DiscError::Io { operation: "list", file, cause: cause.into() })
+}
+
+/// The sorted names of the manifests, checkpoints and log files.
+fn data_files(disc: &dyn Disc) -> Result<Vec<String>, DiscError> {
+    let mut names = list(disc)?;
+    names.retain(|name| is_data_file(name));
+    names.sort_unstable();
+    Ok(names)
 }
 
 /// A snapshot whose rows are written, but which takes effect only when it is published.

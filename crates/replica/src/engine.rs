@@ -74,6 +74,7 @@ use two_voters::TwoVoters;
 pub(crate) use driver::Driver;
 pub(crate) use full_disc::Refusal;
 pub use links::Links;
+pub(crate) use loading::{load_at_start, publish_at_start};
 pub(crate) use two_voters::FailoverInput;
 
 /// Ticks between attempts to write the log on a full disk.

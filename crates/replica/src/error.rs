@@ -16,10 +16,7 @@ pub enum GroupError {
     #[error("this node is not a member of a cluster yet; create or join a cluster first")]
     NotMember,
     /// The group's stored state cannot be read.
-    #[error(
-        "this node's copy of the cluster's tables is damaged: {0}; move the damaged replica's directory \
-         out of the data directory, so that the node rejoins as a new member"
-    )]
+    #[error("{0}")]
     Damaged(String),
     /// The directory lacks entries that the member has acknowledged or proposed.
     #[error(
@@ -49,7 +46,7 @@ impl GroupError {
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
-            Self::Damaged(_) | Self::Store(StoreError::Encoding(_)) => true,
+            Self::Damaged(_) | Self::Store(StoreError::Encoding(_) | StoreError::Damaged { .. }) => true,
             Self::Disc(cause) => cause.is_damage(),
             _ => false,
         }

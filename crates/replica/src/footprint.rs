@@ -37,11 +37,17 @@ pub struct LogExtent {
 }
 
 impl LogExtent {
+    /// Whether the member has started since its log was written, which damage to the log's end cannot explain.
+    #[must_use]
+    pub fn lacks_start(&self, footprint: &Footprint) -> bool {
+        footprint.start.is_some_and(|start| start >= self.next_start)
+    }
+
     /// Whether the member has done something that its log does not record.
     #[must_use]
     pub fn is_older_than(&self, footprint: &Footprint) -> bool {
         // The leader of a later term may have truncated entries that were acknowledged in an earlier one.
-        footprint.start.is_some_and(|start| start >= self.next_start)
+        self.lacks_start(footprint)
             || footprint.acknowledged.is_some_and(|acknowledged| acknowledged > (self.term, self.last_index))
     }
 }

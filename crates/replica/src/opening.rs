@@ -13,11 +13,12 @@ use tokio::runtime::Handle;
 
 use crate::clock::GroupClock;
 use crate::directory::{GroupDirectory, Membership, place};
-use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup};
+use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup, load_at_start, publish_at_start};
 use crate::error::GroupError;
 use crate::journal::Journal;
 use crate::log::MemoryLog;
 use crate::member::Member;
+use crate::quarantine::KnownDamage;
 use crate::raft_replica::{RaftReplica, Running};
 use crate::shared::Shared;
 use crate::timing::Timing;
@@ -30,6 +31,7 @@ pub struct Opening {
     /// The log, unless the group is in RAM.
     pub(crate) opened: Option<Opened>,
     pub(crate) inbox: Receiver<Input>,
+    is_loaded: bool,
 }
 
 /// A member's dependencies and settings.
@@ -105,7 +107,7 @@ impl RaftReplica {
             arrivals: Arc::downgrade(&arrivals),
             running,
         });
-        Ok(Opening { raft_replica, engine, opened, inbox })
+        Ok(Opening { raft_replica, engine, opened, inbox, is_loaded: false })
     }
 }
 
@@ -116,15 +118,32 @@ impl Opening {
         &self.raft_replica
     }
 
-    /// Loads the tables and starts the member on its own thread. A RAM member also gets a task on the runtime of
-    /// its links, if there is one. Blocks while the tables load.
+    /// Loads the tables, but does not report them to the watcher yet. Blocks.
+    ///
+    /// # Errors
+    /// `Damaged` if a file is damaged. The only member of a group loads its other tables instead.
+    pub fn load(mut self, known: &KnownDamage) -> Result<Self, GroupError> {
+        if !std::mem::replace(&mut self.is_loaded, true) {
+            load_at_start(&mut self.engine, known)?;
+        }
+        Ok(self)
+    }
+
+    /// Whether the log has ended with an incomplete record. A crash leaves one, but so does damage to the last record.
+    #[must_use]
+    pub fn has_torn_log(&self) -> bool {
+        self.opened.as_ref().is_some_and(|opened| opened.found.torn.is_some())
+    }
+
+    /// [Loads](Self::load) the tables if necessary, and starts the member on its own thread. A RAM member also gets a
+    /// task on the runtime of its links, if there is one. Blocks while the tables load.
     ///
     /// # Errors
     /// `Disc` or `Thread` if a thread cannot be spawned; `Damaged` if the tables cannot be loaded.
     pub fn start(self) -> Result<(), GroupError> {
-        let Self { raft_replica, mut engine, opened, inbox } = self;
+        let Self { raft_replica, mut engine, opened, inbox, .. } = self.load(&KnownDamage::new())?;
         let group = raft_replica.links.group();
-        engine.load()?;
+        publish_at_start(&engine);
         let mut workers = None;
         if let Some(opened) = opened {
             let (_, committer, others, found) = opened.start_preparer_only()?;

@@ -15,7 +15,7 @@ use mnemon_platform::thread::JoinHandle;
 use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreError, TableId, TableReplica, purpose_of,
+    SchemaChange, Store, StoreError, TableId, TableOp, TableReplica, purpose_of,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -27,6 +27,7 @@ use crate::entry::{Body, SCHEMA_PIPELINE};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
+use crate::quarantine::{KnownDamage, damage_after_failure, first_damage};
 use crate::shared::Shared;
 use crate::survivors::{LogSummary, Survivors};
 use crate::transfer::SnapshotReceiver;
@@ -71,6 +72,9 @@ impl Shared {
         pipeline: Option<u64>,
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
+        if self.quarantine.is_active() {
+            self.quarantine.check(&self.store, self.applied(), body)?;
+        }
         if !body.is_rollback() {
             self.check_disc_space(|| body.purpose())?;
         }
@@ -311,6 +315,26 @@ impl RaftReplica {
         self.shared.closed.borrow().clone()
     }
 
+    /// The cause, if this replica has closed because a file is damaged.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        self.closed().flatten().filter(|_| self.shared.is_damaged.load(Ordering::SeqCst))
+    }
+
+    /// The tables without which this replica can be [loaded](crate::Opening::load) again, if it is the only member and
+    /// has closed because a table on disk is damaged.
+    #[must_use]
+    pub fn tables_to_skip(&self) -> Option<KnownDamage> {
+        self.damage().filter(|_| self.shared.status.borrow().members.len() == 1)?;
+        damage_after_failure(&self.shared.store)
+    }
+
+    /// The first cause, if this replica is running with damaged tables. It admits no member in that state.
+    #[must_use]
+    pub fn damaged_table(&self) -> Option<String> {
+        self.shared.quarantine.is_active().then(|| first_damage(&self.shared.store)).flatten()
+    }
+
     /// How long this replica has seen no leader, or `None` if there is one.
     #[must_use]
     pub fn without_leader_ms(&self) -> Option<u64> {
@@ -403,6 +427,10 @@ impl RaftReplica {
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         let made_at = self.applied();
         self.shared.store.check_epoch(table, given.schema_epoch)?;
+        if self.shared.quarantine.is_active() {
+            let commit = Commit { ops: vec![TableOp { table, op: op.clone() }], ..Commit::default() };
+            self.shared.quarantine.check(&self.shared.store, made_at, &Body::Commit(commit))?;
+        }
         // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
         given.lease.map_or(Ok(()), Lease::check)?;
         self.shared.check_disc_space(|| purpose_of([op]))?;

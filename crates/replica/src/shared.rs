@@ -20,6 +20,7 @@ use crate::members::Status;
 use crate::names::Names;
 use crate::placement::Placed;
 use crate::proposals::Proposals;
+use crate::quarantine::ProposalFilter;
 use crate::reads::Reader;
 use crate::stall::Stall;
 use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
@@ -53,6 +54,9 @@ pub(crate) struct Shared {
     pub(crate) has_confirmed_members: AtomicBool,
     /// Whether the engine has failed because the directory is an older copy.
     pub(crate) is_outdated: AtomicBool,
+    /// Whether the engine has failed because a file is damaged.
+    pub(crate) is_damaged: AtomicBool,
+    pub(crate) quarantine: ProposalFilter,
     /// The known leader, or 0 if there is none.
     leader: AtomicU64,
     /// The monotonic time at which this replica started, or last lost its leader.
@@ -103,6 +107,8 @@ impl Shared {
             catch_up: Mutex::default(),
             has_confirmed_members: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
+            quarantine: ProposalFilter::default(),
             leader: AtomicU64::new(0),
             lease: Lease::default(),
             refused: AtomicU64::new(0),

@@ -27,6 +27,7 @@ use crate::members::Member;
 use crate::names::{Claims, Names};
 use crate::placement::{GroupChange, Groups};
 use crate::proposals::{Answer, Proposals};
+use crate::quarantine::Quarantine;
 use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
@@ -92,6 +93,9 @@ pub(crate) struct StateMachine {
     /// Main group only: the default placement. Snapshots store it after `has_forgotten_members`.
     #[serde(skip)]
     pub(crate) default_copies: Option<DefaultCopies>,
+    /// Not part of snapshots, which are not written while it is active.
+    #[serde(skip)]
+    pub(crate) quarantine: Quarantine,
 }
 
 /// A table that is reserved but not yet open.

@@ -200,8 +200,9 @@ impl TableReplica {
         }
     }
 
-    /// Reopens a damaged replica whose rows were discarded. Its shards must be locked.
-    pub(crate) fn clear_damage(&self) {
+    /// Reopens a damaged replica that has no rows, or whose rows are being replaced. No other commit may be running
+    /// on it.
+    pub fn clear_damage(&self) {
         if self.gate.has(DAMAGED) {
             let mut known = self.gate.damage.lock();
             *known = None;

@@ -131,8 +131,8 @@ impl Store {
         self.recent_clock.load(Ordering::SeqCst)
     }
 
-    /// Sets the clock during recovery, while the store is not otherwise in use.
-    pub(crate) fn set_clock(&self, clock: u64) {
+    /// Sets the clock during recovery, while no commit is running.
+    pub fn set_clock(&self, clock: u64) {
         self.clock.store(clock, Ordering::SeqCst);
     }
 

@@ -3,6 +3,7 @@
 use raft::eraftpb::{Entry as LogEntry, EntryType};
 
 use super::driver::Runner;
+use super::loading::follow_quarantine;
 use super::{Engine, EngineContext};
 use crate::entry::DecodedEntry;
 use crate::error::GroupError;
@@ -45,6 +46,9 @@ impl Engine {
                 break;
             }
             self.context.shared.store.check_trees()?;
+            if self.machine.quarantine.is_active() {
+                follow_quarantine(self, entry.index)?;
+            }
             #[cfg(test)]
             self.history.push((
                 entry.index,

@@ -9,6 +9,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::RecvTimeoutError;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
@@ -139,12 +140,18 @@ impl Driver {
     /// the log's committer.
     pub(crate) fn run_thread(&self, inbox: &Receiver<Input>) -> (Option<String>, Option<Committer>) {
         let mut state = self.state.lock();
-        let failure = guarded(|| self.serve(&mut state, inbox)).err();
+        let mut is_damage = false;
+        let failure =
+            guarded(|| self.serve(&mut state, inbox).inspect_err(|cause| is_damage = cause.is_damage()))
+                .err();
         let ended = std::mem::replace(&mut *state, State::Ended);
         drop(state);
         self.queued.notify_one();
         match ended {
-            State::Running(engine) => (failure, engine.committer),
+            State::Running(engine) => {
+                engine.context.shared.is_damaged.store(is_damage, Ordering::SeqCst);
+                (failure, engine.committer)
+            }
             State::Failed(cause) => (Some(cause), None),
             State::Ended => (failure, None),
         }

@@ -61,6 +61,11 @@ pub trait Links: Send + Sync + 'static {
     /// How long the member has been unreachable, or `None` if it is reachable.
     fn unreachable_ms(&self, member: u64) -> Option<u64>;
 
+    /// Describes the damaged replicas that keep the group from having a quorum, and how to continue.
+    fn describe_damage(&self) -> Option<String> {
+        None
+    }
+
     /// Whether the member may vote and accept entries. This is `false` while its directory could be an older copy,
     /// and never becomes `false` again.
     fn may_take_part(&self) -> bool {

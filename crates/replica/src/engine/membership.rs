@@ -35,7 +35,9 @@ impl Engine {
         // Later changes assume the configuration of an unlogged one, so a replay of the log must apply it first.
         let change = match self.unlogged_change().unwrap_or(change) {
             MemberChange::Add { mut member, replaces } => {
-                if self.machine.members.values().any(|known| known.node == member.node) {
+                let stays =
+                    |known: &members::Member| known.node == member.node && Some(known.number) != replaces;
+                if self.machine.quarantine.is_active() || self.machine.members.values().any(stays) {
                     return Ok(());
                 }
                 if !self.journal.is_in_ram() {

@@ -234,6 +234,7 @@ impl Engine {
         let is_log_full = self.full_discs.has(self.base.own) && self.journal.written() > 0;
         let may_start = matches!(self.writing, SnapshotState::None)
             && self.ticks >= self.next_snapshot
+            && !self.machine.quarantine.is_active()
             && (index > self.base.index || needs_repair)
             && (is_wanted || is_log_full || !self.awaits_second_voter());
         if !may_start || self.unlogged_change().is_some() {

@@ -58,6 +58,9 @@ impl Engine {
         if let Some(cause) = installing.or_else(|| self.journal.no_space_cause()) {
             return format!("the disk is full: {cause}; free space on it");
         }
+        if let Some(damage) = self.context.links.describe_damage() {
+            return damage;
+        }
         if voters.is_empty() {
             return "this node has joined but has not received the tables yet; check that a quorum of the \
              other nodes is running"

@@ -1,7 +1,7 @@
 //! Applies the proposals that read and write rows.
 
 use mnemon_store::receipts::{Receipt, ReplySource, RequestId};
-use mnemon_store::{Applied, Check, Commit, OpResult, Store, StoreError, TableId, TableOp};
+use mnemon_store::{Applied, Check, Commit, OpResult, Outcome, Store, StoreError, TableId, TableOp};
 
 use super::{Effects, StateMachine};
 use crate::entry::{Body, DecodedBody, ProposalHead};
@@ -36,6 +36,15 @@ impl StateMachine {
             return Err(StoreError::WriteLocked(write.table));
         }
         self.recent_writes.record(std::slice::from_ref(write), index);
+        if self.quarantine.is_active() && to.store.copy(write.table).is_ok_and(|copy| copy.damage().is_some())
+        {
+            let checks = Vec::from_iter(request.map(|id| Check::of_request(write.table, *id)));
+            let commit =
+                Commit { time_ms: self.time_ms, checks, ops: vec![write.clone()], with_before: false };
+            let mut applied = self.commit_with_receipt(to.store, &commit)?;
+            // Only a clear has an outcome, and only a clear can have a caller.
+            return Ok((applied.clock, applied.outcomes.pop().unwrap_or(Ok(Outcome::Int(0)))));
+        }
         let Some(&id) = request else { return to.store.commit_agreed_write(self.time_ms, write) };
         self.check_request(id)?;
         let (clock, outcome) = to.store.commit_agreed_write(self.time_ms, write)?;
@@ -63,7 +72,7 @@ impl StateMachine {
 
     /// Applies a commit, and keeps a receipt for each [`Check::Request`].
     pub(super) fn commit_with_receipt(
-        &self,
+        &mut self,
         store: &Store,
         commit: &Commit<'_>,
     ) -> Result<Applied, StoreError> {
@@ -72,8 +81,8 @@ impl StateMachine {
             self.check_request(id)?;
             receipts.push((id, Receipt::before(store, commit, reply)));
         }
-        let applied = store.commit_agreed(commit)?;
-        for (id, mut receipt) in receipts {
+        let applied = self.quarantine.commit(store, commit)?;
+        for (id, mut receipt) in receipts.into_iter().filter(|_| applied.outcomes.len() == commit.ops.len()) {
             if receipt.reply == ReplySource::Outcomes {
                 receipt.outcomes.clone_from(&applied.outcomes);
             }

@@ -182,7 +182,11 @@ impl StateMachine {
         to.store.change_schema(&SchemaChange::Version { table: reserved, version, sealed: false })?;
         let ops = vec![TableOp { table, op: Op::Swap { with: reserved } }];
         self.recent_writes.record(&ops, index);
-        to.store.commit_agreed(&Commit { time_ms: self.time_ms, ops, ..Commit::default() }).map(drop)
+        self.quarantine.replace_rows(
+            to.store,
+            table,
+            &Commit { time_ms: self.time_ms, ops, ..Commit::default() },
+        )
     }
 
     /// Releases a reservation whose proposer never received the table's ID.

@@ -53,6 +53,8 @@ impl StateMachine {
                 self.last_member = self.last_member.max(member.number);
                 self.members.insert(member.number, member.clone());
                 match replaced {
+                    // The node has only taken a new ID, and keeps its replicas of the other groups.
+                    Some(replaced) if replaced.node == member.node => {}
                     Some(replaced) => self.reassign_groups(replaced.node, Some(member.node)),
                     None => self.update_groups(Groups::fill),
                 }

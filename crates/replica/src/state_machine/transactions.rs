@@ -231,7 +231,7 @@ impl StateMachine {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(&encoded)? };
         let claims = with_unique_tables(store, Claims::of(&commit));
         let tables = self.admit(id, &commit, &claims)?;
-        store.dry_run(&commit)?;
+        self.quarantine.prepare(store, &commit)?;
         debug_assert!(
             primary != self.group || !self.transactions.decisions.contains_key(&id),
             "a transaction is prepared before its decision"
@@ -256,6 +256,9 @@ impl StateMachine {
         if (!prepared.is_empty() || commit.requests().next().is_some()) && self.transactions.is_aborted(id) {
             return Err(StoreError::Cancelled);
         }
+        if !prepared.is_empty() {
+            self.quarantine.note_decision(store, &commit);
+        }
         let applied = self.commit_with_receipt(store, &commit)?;
         self.recent_writes.record(&commit.ops, index);
         if !prepared.is_empty() {
@@ -276,7 +279,8 @@ impl StateMachine {
         let mut ops = Commit::decode(&prepared.commit)?.ops;
         ops.retain(|op| checks.iter().any(|check| check.table() == op.table));
         self.recent_writes.record(&ops, index);
-        store.commit_agreed(&Commit { time_ms: prepared.time_ms, checks, ops, with_before: false }).map(drop)
+        let commit = Commit { time_ms: prepared.time_ms, checks, ops, with_before: false };
+        self.quarantine.commit_prepared(store, &commit).map(drop)
     }
 }
 

@@ -93,7 +93,7 @@ impl Store {
     }
 
     /// Returns the replica into which a snapshot's table is installed. If the table has a saved tree, the replica
-    /// is new and already has its rows and indexes.
+    /// is new and already has its rows and indexes, or is damaged.
     pub(crate) fn copy_for_install(&self, table: &TableImage) -> Result<Arc<TableReplica>, StoreError> {
         let spec = TableOptions { disc_only: false, ..table.spec.clone() };
         let Some((id, saved)) = saved_tree(table) else {
@@ -110,9 +110,12 @@ impl Store {
             let meta = Meta::read(&*tree)?;
             Ok(OpenedTree { tree, generation, meta })
         });
-        let opened = opened.map_err(|cause| {
-            if cause.is_damage() { StoreError::Encoding(cause.to_string()) } else { failed(cause) }
-        })?;
+        let opened = match opened {
+            Err(cause) if cause.is_damage() => {
+                return self.create(table.table, spec).inspect(|copy| copy.mark_damaged(cause.to_string()));
+            }
+            opened => opened.map_err(failed)?,
+        };
         let copy = self.create_with_tree(table.table, spec, Some(&opened))?;
         if let Some(disc_table) = copy.disc_only_part() {
             disc_table.saved.store(saved, Ordering::SeqCst);

@@ -304,13 +304,17 @@ impl TableReplica {
     /// Converts the error of a failed disk read. Corruption marks the replica as damaged, so all other
     /// callers get the same error. Any error fails a disk-only Raft replica.
     pub(crate) fn read_failed(&self, cause: &DiscError) -> StoreError {
+        let error = if cause.is_damage() {
+            StoreError::Damaged { table: self.id(), cause: cause.to_string() }
+        } else {
+            StoreError::Disc(cause.to_string())
+        };
         if let Some(replica) = self.replica_trees() {
-            return replica.fail(StoreError::Disc(cause.to_string()));
+            return replica.fail(error);
         }
-        if !cause.is_damage() {
-            return StoreError::Disc(cause.to_string());
+        if cause.is_damage() {
+            self.mark_damaged(cause.to_string());
         }
-        self.mark_damaged(cause.to_string());
-        StoreError::Damaged { table: self.id(), cause: cause.to_string() }
+        error
     }
 }
