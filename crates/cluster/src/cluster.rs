@@ -26,7 +26,7 @@ use crate::health::Health;
 use crate::health::splits::Splits;
 use crate::health::status::ClusterStatus;
 use crate::membership::joining::Entering;
-use crate::membership::{State, disposable, format_level, hash_seed};
+use crate::membership::{State, disposable, format_level, hash_seed, renewal};
 use crate::network::discovering::Beacon;
 use crate::network::peers::Peers;
 use crate::network::secrets;
@@ -75,11 +75,9 @@ pub struct Cluster {
     path: PathBuf,
 }
 
-async fn open_directory(path: PathBuf) -> Result<GroupDirectory, Error> {
-    let opened = mnemon_platform::spawn_blocking(move || GroupDirectory::open(&path, random_uuid)).await;
-    opened
-        .map_err(|stopped| Error::Data(stopped.to_string()))?
-        .map_err(|cause| Error::Data(cause.to_string()))
+async fn open_directory(path: PathBuf) -> Result<(u128, Result<GroupDirectory, String>), Error> {
+    let opened = mnemon_platform::spawn_blocking(move || renewal::open_directory(&path)).await;
+    opened.map_err(|stopped| Error::Data(stopped.to_string()))?
 }
 
 fn timing(settings: &ClusterSettings, snapshot_bytes: u64) -> Timing {
@@ -137,8 +135,8 @@ impl Cluster {
         };
         let highest_level = format_level::highest_level(settings.max_format_level)?;
         catalog.write_directory().hold_empty_databases();
-        let directory = open_directory(path.clone()).await?;
-        let (node, secret) = (NodeId(directory.node()), secrets::from_settings(&settings));
+        let (node, directory) = open_directory(path.clone()).await?;
+        let (node, secret) = (NodeId(node), secrets::from_settings(&settings));
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
         let workers = Workers::start(settings.workers, &links)
@@ -151,7 +149,7 @@ impl Cluster {
         let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
         let (copies, timing) = (Arc::new(Copies::new(&path)), timing(&settings, snapshot_bytes));
-        let is_new = directory.membership().is_none();
+        let is_new = directory.as_ref().is_ok_and(|directory| directory.membership().is_none());
         let controller = new_controller(&settings, &peers, &copies, catalog, (timing, is_new));
         let (tables, health) =
             (Arc::new(ClusterTables { controller: controller.clone() }), Health::new(&controller));

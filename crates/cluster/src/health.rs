@@ -2,6 +2,7 @@
 
 mod catch_up;
 pub(crate) mod conditions;
+pub(crate) mod damage;
 pub(crate) mod hearing;
 mod locks;
 pub(crate) mod outages;

@@ -12,6 +12,7 @@ pub(crate) mod leaving;
 pub(crate) mod outdated;
 pub(crate) mod registration;
 pub(crate) mod rejoining;
+pub(crate) mod renewal;
 pub(crate) mod replacement;
 pub(crate) mod standing;
 pub(crate) mod stopping;

@@ -19,6 +19,7 @@ use crate::membership::leaving::notice_removal;
 use crate::membership::outdated::stop_when_outdated;
 use crate::membership::registration::register;
 use crate::membership::rejoining::stop_when_founded_by_mistake;
+use crate::membership::renewal::record_members;
 use crate::membership::{State, announce, format_level};
 use crate::network::peers::Absence;
 use crate::placement::allocator::ClusterTables;
@@ -56,6 +57,7 @@ impl Tasks {
         tasks.add_for_member("read-hints", status, |controller, _| controller.send_read_hints());
         tasks.add_check("readiness", status, Health::track_missing_replicas);
         tasks.add_check("outages", status, Health::watch_outages);
+        tasks.add_check("damage", status, Health::report_damage);
         tasks.add_check("timeouts", status, |health, _| health.watch_timeouts());
         tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
         tasks.add_for_member("partition-lease", status, |controller, _| async move {
@@ -123,9 +125,10 @@ async fn monitor_joining(status: ClusterStatus, joining: Arc<Workers>) {
     }
 }
 
-/// Stops the node if it turns out that it must rejoin its cluster as a new member.
+/// Stops the node if it turns out that it must rejoin its cluster as a new member, and records where that cluster is.
 async fn check_identity(cluster: ClusterStatus, main: Arc<RaftReplica>, path: PathBuf) {
     tokio::join!(
+        record_members(main.clone(), path.clone()),
         stop_when_outdated(&cluster, &main, path.clone()),
         stop_when_founded_by_mistake(&cluster, &main, path)
     );

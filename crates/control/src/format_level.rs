@@ -82,6 +82,8 @@ impl FormatLevel {
     pub const EXPLICIT_LOCKS: Self = Self(18);
     /// Adds the protection of a table.
     pub const PROTECTED_TABLES: Self = Self(18);
+    /// Adds reports of damaged replicas, and new member IDs for nodes whose replica of the main group is damaged.
+    pub const DAMAGE_REPORTS: Self = Self(19);
     /// Adds the settings that a cluster stores for all its nodes, such as the default placement.
     pub const SAFE_DEFAULTS: Self = Self(19);
     /// Adds subscriptions whose events have keys and no values.

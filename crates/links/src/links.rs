@@ -132,6 +132,12 @@ impl Links {
         }
     }
 
+    /// Returns this node's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.local.name
+    }
+
     /// Returns the bound address, including the port that the system chose.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {

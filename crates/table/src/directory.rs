@@ -149,7 +149,10 @@ impl Directory {
     pub fn absence(&self, name: &str) -> TableError {
         match self.remote_group(name) {
             Some(group) => self.no_copy(name, group),
-            None if self.awaits_groups() => TableError::Loading { table: name.to_owned(), percent: 0 },
+            None if self.awaits_groups() => {
+                let damage = self.router.damage_error(name, MAIN).filter(|_| self.groups.is_empty());
+                damage.unwrap_or_else(|| TableError::Loading { table: name.to_owned(), percent: 0 })
+            }
             None => TableError::NoTable(name.to_owned()),
         }
     }

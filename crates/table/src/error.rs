@@ -271,6 +271,11 @@ pub(crate) const NEEDS_CONSENSUS: &str = "it is eventually consistent and each n
     conditional writes, reads in transactions and transformations are unavailable; use a table with consistency strong";
 
 impl TableError {
+    /// Ignores damage, for a step that needs none of the table's rows.
+    pub(crate) fn unless_damaged(self) -> Result<(), Self> {
+        if matches!(self, Self::Damaged { .. }) { Ok(()) } else { Err(self) }
+    }
+
     /// The first error among the parts of a commit. `Duplicate` comes last, because a retry may remove its cause.
     pub(crate) fn first_of<T>(parts: Vec<Result<T, Self>>) -> Result<(), Self> {
         let errors = parts.into_iter().filter_map(Result::err);

@@ -416,6 +416,10 @@ impl Router {
             }
         }
         rejection.unwrap_or_else(|| {
+            if let Some(damage) = group.and_then(|group| self.damage_error(call.destination().table(), group))
+            {
+                return C::failed(damage);
+            }
             let cause = cluster.map(|(group, transport)| transport.describe_outage(group));
             C::failed(cause.map_or(StoreError::Closed, StoreError::NoQuorum).into())
         })

@@ -356,10 +356,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `Loading`.
     pub(crate) fn check_replaceable(&self) -> Result<(), TableError> {
-        match self.check_exists() {
-            Err(TableError::Damaged { .. }) => Ok(()),
-            answer => answer,
-        }
+        self.check_exists().or_else(TableError::unless_damaged)
     }
 
     pub(crate) fn check_writable(&self) -> Result<(), TableError> {

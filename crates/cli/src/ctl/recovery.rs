@@ -39,7 +39,7 @@ impl RecoverArgs {
         }
         let wanted = serde_json::to_vec(&Recover { keep: self.keep.clone() }).unwrap_or_default();
         let _: Recover = self.target.decode_response(&self.target.post("/api/v1/recover", &wanted)?)?;
-        print("The cluster has a quorum again. New nodes can join it.\n");
+        print("The cluster has a quorum again. New nodes can join it, and damaged replicas are replaced.\n");
         Ok(())
     }
 }
@@ -48,13 +48,17 @@ fn describe(found: &Recovery) -> String {
     let rows = found.members.iter().map(|member| {
         let entry = member.last_entry.map_or_else(
             || "cannot be reached".to_owned(),
-            |(term, entry)| format!("{entry} of term {term}"),
+            |(term, entry)| match entry {
+                0 => "no intact log".to_owned(),
+                _ => format!("{entry} of term {term}"),
+            },
         );
         vec![member.name.clone(), entry]
     });
     let mut text = table(&["node", "last entry"], rows);
-    text += "The nodes that cannot be reached are removed, and writes that only they stored are lost. They can \
-     rejoin only as new nodes, with an empty data directory.\n";
+    text += "Groups without a quorum give up their damaged replicas. If the cluster has no quorum, the nodes that cannot \
+     be reached are removed, and can rejoin only as new nodes, with an empty data directory. Writes that only those \
+     replicas and nodes stored are lost.\n";
     if !found.without_copy.is_empty() {
         text += &format!(
             "No remaining node has a copy of the following tables, so their rows are lost; restore or drop them: {}\n",

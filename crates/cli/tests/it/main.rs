@@ -13,6 +13,7 @@ mod conformance;
 mod console;
 mod copies;
 mod crash;
+mod damaged_replicas;
 mod data;
 mod default_copies;
 mod deploy;

@@ -34,6 +34,7 @@ impl ClusterStatus {
         alarms.extend(self.health.stall_alarms());
         alarms.extend(self.health.lock_alarms());
         alarms.extend(self.health.catch_up_alarms());
+        alarms.extend(self.health.damage_alarms());
         alarms.extend(self.controller.loss_alarms());
         if *self.state.borrow() == State::In {
             alarms.extend(self.health.missing_rows_alarm());

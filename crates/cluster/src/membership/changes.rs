@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_links::{NodeId, Peer, Reachability, replace_unspecified_ip};
 use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
@@ -35,6 +36,9 @@ pub(crate) async fn admit(
     let has_joined = copy.links.peers().has_joined.load(Ordering::SeqCst);
     if !has_joined && !is_current_member(copy, node.node).await {
         return Reply::Later("the node is still starting".to_owned());
+    }
+    if let Some(refusal) = refuse_while_damaged(copy) {
+        return refusal;
     }
     if let Some(refused) = find_name_conflict(catalog, &node, &kept) {
         return Reply::Refused(refused);
@@ -72,7 +76,43 @@ pub(crate) async fn admit(
         Ok(())
     };
     let request = Request::Join { node: node.clone(), kept };
-    match agree(copy, &request, |now| joined(copy, now, &node), propose).await {
+    with_seed(catalog, agree(copy, &request, |now| joined(copy, now, &node), propose).await)
+}
+
+/// Replies to [`Request::Renew`].
+pub(crate) async fn renew(main: &GroupCopy, catalog: &Catalog, node: u128, after: u64) -> Reply {
+    if main.member.leader().is_none() {
+        return Reply::Later("the cluster has no leader".to_owned());
+    }
+    if let Err(cause) = main.member.read().await {
+        return Reply::Later(cause.to_string());
+    }
+    if main.member.status().borrow().level < FormatLevel::DAMAGE_REPORTS {
+        return Reply::Refused("the cluster's format level is too low".to_owned());
+    }
+    let find = |now: &Status| now.members.iter().find(|member| member.node == node).cloned();
+    let done = |now: &Status| match find(now) {
+        Some(member) => joined(main, now, &member).filter(|_| member.number > after),
+        None => Some(Reply::Gone),
+    };
+    let propose = |now: &Status| {
+        find(now).into_iter().for_each(|member| main.member.add_member(member.clone(), Some(member.number)));
+        Ok(())
+    };
+    with_seed(catalog, agree(main, &Request::Renew { node, after }, done, propose).await)
+}
+
+/// The only replica of a group cannot be copied while one of its tables is damaged.
+fn refuse_while_damaged(copy: &GroupCopy) -> Option<Reply> {
+    let cause = copy.member.damaged_table()?;
+    Some(Reply::Later(format!(
+        "a table is damaged ({cause}); restore, clear or drop it before you add a replica"
+    )))
+}
+
+/// Turns an admission to the main group into one to the cluster.
+fn with_seed(catalog: &Catalog, reply: Reply) -> Reply {
+    match reply {
         Reply::Joined { cluster, number, members } => {
             Reply::Admitted { cluster, number, members, seed: catalog.group_hash_seed() }
         }
@@ -92,6 +132,19 @@ pub(crate) async fn admit_to_group(copy: &GroupCopy, node: Member) -> Reply {
     // An outdated list of members could return the ID of a replica that the node has since deleted.
     if let Err(cause) = copy.member.read().await {
         return Reply::Later(cause.to_string());
+    }
+    if let Some(refusal) = refuse_while_damaged(copy) {
+        return refusal;
+    }
+    // A voter has stored its admission, so it asks again only if it has lost its directory, and with it its vote.
+    let now = copy.member.status().borrow().clone();
+    if let Some(voter) =
+        now.members.iter().find(|known| known.node == node.node && now.voters.contains(&known.number))
+    {
+        match remove(copy, voter.number).await {
+            Reply::Gone => return Reply::Later("the node's earlier member was removed".to_owned()),
+            refusal => return refusal,
+        }
     }
     let propose = |_: &Status| {
         copy.member.add_member(node.clone(), None);

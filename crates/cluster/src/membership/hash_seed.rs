@@ -53,8 +53,8 @@ pub(super) fn of_member(directory: &GroupDirectory, path: &Path, derived: [u64; 
         }
         Err(cause) => tracing::error!(
             %cause,
-            "cannot read the hash seed, so scans that use this node may skip or repeat keys; copy \
-             cluster/hash-seed from another node and restart this one"
+            "cannot read the hash seed, so scans that use this node may skip or repeat keys; restart it \
+             while the other nodes are running, or copy cluster/hash-seed from one of them"
         ),
     }
     derived

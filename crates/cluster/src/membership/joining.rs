@@ -9,7 +9,8 @@ use futures_util::future::{BoxFuture, Shared};
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::ClusterError;
 use mnemon_replica::{
-    GroupClock, GroupDirectory, GroupError, Member, Membership, Opening, RaftReplica, Setup, Timing,
+    GroupClock, GroupDirectory, GroupError, KnownDamage, Member, Membership, Opening, RaftReplica, Setup,
+    Timing,
 };
 use mnemon_store::{Replica as _, Store};
 use mnemon_table::schema::Placement;
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 use super::founding::is_founder;
 use super::outdated::OUTDATED;
 use super::rejoining::FormerCluster;
+use super::renewal::{DAMAGED, MEMBERS, has_file};
 use super::{State, announce, hash_seed};
 use crate::eventual::EventualReplicas;
 use crate::health::Health;
@@ -37,8 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state needed to enter the cluster.
 pub(crate) struct Entering {
-    /// `None` once the replica owns it.
-    pub(crate) directory: Option<GroupDirectory>,
+    /// The directory, or a description of its damage. `None` once the replica owns it.
+    pub(crate) directory: Option<Result<GroupDirectory, String>>,
     /// The path of `directory`.
     pub(crate) path: PathBuf,
     /// The hash seed derived from the secret, if there is one.
@@ -59,6 +61,18 @@ pub(crate) struct Entering {
     pub(crate) timing: Timing,
     pub(crate) state_sender: watch::Sender<State>,
     pub(crate) give: watch::Sender<Option<Arc<RaftReplica>>>,
+}
+
+/// The state in which a starting node has found its directory.
+enum Resumption {
+    /// It belongs to no member yet.
+    New(Box<GroupDirectory>),
+    Intact(Box<Opening>, Arc<GroupLinks>),
+    Outdated {
+        cluster: FormerCluster,
+        is_torn: bool,
+    },
+    Damaged(String),
 }
 
 /// Enters the cluster and publishes the outcome.
@@ -85,44 +99,99 @@ impl Entering {
             let started_ms = self.catalog.now_ms();
             move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
         }));
-        let Some(mut directory) = self.directory.take() else { return Ok(()) };
-        let has_cluster = directory.membership().is_some();
+        let Some(found) = self.directory.take() else { return Ok(()) };
+        let has_cluster = !found.as_ref().is_ok_and(|directory| directory.membership().is_none());
         // Set before the slow log replay, so that other nodes do not mistake this one for a non-member.
         self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
         self.peers.links().serve(self.dispatcher.clone());
-        if let Some(own) = directory.membership() {
-            let cluster = match FormerCluster::read(&self.path, OUTDATED) {
-                Some(cluster) => {
-                    drop(directory);
-                    cluster
-                }
-                None => {
-                    let seed = hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster));
-                    let (opening, links) = self.open(directory, seed, &clock).await?;
-                    let others = opening.members().into_iter().filter(|member| member.number != own.member);
-                    let addresses = others.map(|member| member.address).collect();
-                    let (cluster, log) = (FormerCluster { id: own.cluster, addresses }, opening.extent());
-                    if !self.is_outdated(&cluster, own.member, log).await? {
-                        return self.serve(opening, links, clock).await;
-                    }
-                    blocking(move || {
-                        drop(opening);
-                        Ok(())
-                    })
-                    .await?;
-                    cluster
+        let mut directory = match self.resume(found, &clock).await? {
+            Resumption::New(directory) => *directory,
+            Resumption::Intact(opening, links) => return self.serve(*opening, links, clock).await,
+            Resumption::Outdated { cluster, is_torn } => {
+                self.replace_outdated(cluster, is_torn, &self.empty_store(&clock)).await?
+            }
+            Resumption::Damaged(cause) => self.replace_damaged(cause, &self.empty_store(&clock)).await?,
+        };
+        let seed = match directory.membership() {
+            Some(own) => hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster)),
+            None => self.join_or_found(&mut directory, &clock).await?,
+        };
+        // This run has an ID of its own, so no other member can know more about it.
+        *self.peers.unconfirmed_log.lock() = None;
+        let (opening, links) = self.open(directory, seed, &clock).await??;
+        self.serve(opening, links, clock).await
+    }
+
+    /// Opens and loads the main group's replica, unless the node must not use it.
+    async fn resume(
+        &self,
+        found: Result<GroupDirectory, String>,
+        clock: &Arc<GroupClock>,
+    ) -> Result<Resumption, String> {
+        let is_marked = has_file(&self.path, DAMAGED);
+        let (own, directory) =
+            match (found.map(|of| (of.membership(), of)), FormerCluster::read(&self.path, OUTDATED)) {
+                (Ok((None, directory)), _) if !is_marked => return Ok(Resumption::New(Box::new(directory))),
+                (_, Some(cluster)) => return Ok(Resumption::Outdated { cluster, is_torn: is_marked }),
+                (Err(cause), None) => return Ok(Resumption::Damaged(cause)),
+                (Ok((Some(own), directory)), None) if !is_marked => (own, directory),
+                (Ok(_), None) => {
+                    return Ok(Resumption::Damaged("an earlier run has found a damaged file".to_owned()));
                 }
             };
-            directory = self.give_up_membership(cluster).await?;
-        }
-        self.prefer_former_cluster().await?;
-        let seed = if self.join.is_empty() {
-            self.found(&mut directory, &self.empty_store(&clock)).await?
-        } else {
-            self.join(&mut directory, &self.empty_store(&clock)).await?
+        self.restore_hash_seed(&directory).await;
+        let seed = hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster));
+        let (opening, links) = match self.open(directory, seed, clock).await? {
+            Ok(opened) => opened,
+            Err(cause) => return Ok(Resumption::Damaged(cause)),
         };
-        let (opening, links) = self.open(directory, seed, &clock).await?;
-        self.serve(opening, links, clock).await
+        let cluster = FormerCluster::of_members(own, opening.members());
+        if !has_file(&self.path, MEMBERS) {
+            // The directory is from an earlier version. `record_members` repeats a failed write.
+            drop(cluster.write(&self.path, MEMBERS));
+        }
+        self.peers.had_torn_log.store(opening.has_torn_log(), Ordering::SeqCst);
+        if self.is_outdated(&cluster, own.member, opening.extent()).await? {
+            blocking(move || {
+                drop(opening);
+                Ok(())
+            })
+            .await?;
+            return Ok(Resumption::Outdated {
+                cluster,
+                is_torn: self.peers.had_torn_log.load(Ordering::SeqCst),
+            });
+        }
+        Ok(match unless_damaged(move || opening.load(&KnownDamage::new())).await? {
+            Ok(opening) => Resumption::Intact(Box::new(opening), links),
+            Err(cause) => Resumption::Damaged(cause),
+        })
+    }
+
+    /// Replaces a damaged file with the hash seed, if the other members have a quorum.
+    async fn restore_hash_seed(&self, directory: &GroupDirectory) {
+        if let Err(cause) = mnemon_disc::hash_seed::read(&self.path)
+            && let Some(known) = FormerCluster::read(&self.path, MEMBERS)
+            && let Some(seed) = self.fetch_hash_seed(&known.addresses).await
+            && directory.store_hash_seed(seed).is_ok()
+        {
+            tracing::warn!(%cause, "restored the hash seed from another node");
+        }
+    }
+
+    /// Makes an empty directory that of a member, and returns the cluster's hash seed.
+    async fn join_or_found(
+        &mut self,
+        directory: &mut GroupDirectory,
+        clock: &Arc<GroupClock>,
+    ) -> Result<[u64; 4], String> {
+        self.prefer_former_cluster().await?;
+        let store = self.empty_store(clock);
+        if self.join.is_empty() {
+            self.found(directory, &store).await
+        } else {
+            self.join(directory, &store).await
+        }
     }
 
     fn empty_store(&self, clock: &Arc<GroupClock>) -> Store {
@@ -230,13 +299,13 @@ impl Entering {
         }
     }
 
-    /// Opens the main group's replica, which neither sends nor receives anything yet.
+    /// Opens the main group's replica, which neither sends nor receives anything yet. The inner error describes damage.
     async fn open(
         &self,
         directory: GroupDirectory,
         seed: [u64; 4],
         clock: &Arc<GroupClock>,
-    ) -> Result<(Opening, Arc<GroupLinks>), String> {
+    ) -> Result<Result<(Opening, Arc<GroupLinks>), String>, String> {
         // The seed must be final before the store of any replica is created.
         self.catalog.set_group_hash_seed(seed);
         let links = Arc::new(GroupLinks::new(&self.peers, MAIN));
@@ -249,7 +318,7 @@ impl Entering {
             in_ram: false,
         };
         // Replaying the log can be slow.
-        Ok((blocking(move || RaftReplica::open(directory, setup)).await?, links))
+        Ok(unless_damaged(move || RaftReplica::open(directory, setup)).await?.map(|opening| (opening, links)))
     }
 
     /// Starts the main group's replica as the member recorded in the directory.
@@ -367,6 +436,17 @@ fn is_permanent(refused: &ClusterError) -> bool {
 
 fn text(cause: GroupError) -> String {
     cause.to_string()
+}
+
+/// Like [`blocking`], but returns a description of damage as the inner error.
+pub(crate) async fn unless_damaged<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
+) -> Result<Result<T, String>, String> {
+    blocking(move || match work() {
+        Err(cause) if cause.is_damage() => Ok(Err(text(cause))),
+        done => done.map(Ok),
+    })
+    .await
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

@@ -7,13 +7,16 @@
 //! the node records it and stops, and the next start replaces the membership.
 
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
+use mnemon_store::Store;
 
 use super::joining::{Entering, blocking};
 use super::rejoining::{FormerCluster, REJOIN};
+use super::renewal::DAMAGED;
 use super::standing::{REPLY_WITHIN, confirm_directory};
 use super::{State, announce};
 use crate::health::conditions::table_list;
@@ -27,6 +30,8 @@ pub(super) const OUTDATED: &str = "outdated";
 const NO_LEADER: &str = "this node's data directory is outdated, so it must rejoin as a new member, but the other \
      nodes have no leader; start the missing nodes or, if they cannot form a quorum without this one, run \
      `mnemon ctl recover` on one of them";
+const TORN_LOG: &str = "the last log segment ends with an unreadable record that this node has acknowledged";
+const RESTART_DAMAGED: &str = "start the node again, and it copies that replica from the other nodes";
 const RESTART_OUTDATED: &str = "this node was started from an older copy of its data directory, or another \
      process has used a copy of it; start the node again, and it rejoins the cluster as a new member";
 
@@ -46,6 +51,9 @@ impl Entering {
         self.peers.links().join_cluster(cluster.id);
         let standings = self.ask_members(&cluster.addresses).await?;
         *self.peers.unconfirmed_log.lock() = standings.is_empty().then_some(log);
+        if standings.iter().any(|standing| log.lacks_start(&standing.footprint)) {
+            self.peers.had_torn_log.store(false, Ordering::SeqCst);
+        }
         Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint))
             || self.is_disposable && self.was_removed(number, &standings).await)
     }
@@ -64,9 +72,16 @@ impl Entering {
         false
     }
 
-    /// Moves the closed directory aside, and returns an empty one that is bound to the cluster. Waits for a leader
-    /// first, because only its placement is current.
-    pub(super) async fn give_up_membership(&self, cluster: FormerCluster) -> Result<GroupDirectory, String> {
+    /// Returns a directory that replaces the closed, outdated one. Waits for a leader first, because only its placement is
+    /// current. `store` must be empty.
+    ///
+    /// If the log `is_torn`, its last record may be damaged instead. The node then keeps the tables that it alone has.
+    pub(super) async fn replace_outdated(
+        &self,
+        cluster: FormerCluster,
+        is_torn: bool,
+        store: &Store,
+    ) -> Result<GroupDirectory, String> {
         self.peers.links().join_cluster(cluster.id);
         let standing = loop {
             let standings = self.ask_members(&cluster.addresses).await?;
@@ -75,18 +90,34 @@ impl Entering {
                 None => self.wait_to_retry(NO_LEADER.to_owned()).await,
             }
         };
+        if is_torn && !standing.only_copies.is_empty() {
+            let cause = format!(
+                "{TORN_LOG}; if the directory is an older copy instead, {} may lack writes",
+                table_list(&standing.only_copies)
+            );
+            return self.replace_damaged(cause, store).await;
+        }
         self.check_no_only_copy(&standing.only_copies)?;
+        Ok(self.give_up_membership(cluster.id, standing).await?.0)
+    }
+
+    /// Moves the closed directory aside. Returns an empty one that is bound to the cluster, and the path of the old one.
+    pub(super) async fn give_up_membership(
+        &self,
+        id: u128,
+        standing: Standing,
+    ) -> Result<(GroupDirectory, PathBuf), String> {
         let kept_in = self.write_when_possible(|| Ok(volume::move_aside(&self.path)?)).await?;
         tracing::warn!(
             kept_in = %kept_in.display(),
-            "this node's cluster data is outdated, for example an older copy of its directory; it was moved aside, \
+            "this node's cluster data is damaged or outdated, for example an older copy of its directory; it was moved aside, \
              and the node rejoins as a new member"
         );
-        let cluster = FormerCluster { id: cluster.id, addresses: standing.addresses };
+        let cluster = FormerCluster { id, addresses: standing.addresses };
         self.write_when_possible(|| cluster.write(&self.path, REJOIN)).await?;
         let directory = self.write_when_possible(|| GroupDirectory::open(&self.path, random_uuid)).await?;
         self.peers.renew(NodeId(directory.node()));
-        Ok(directory)
+        Ok((directory, kept_in))
     }
 
     /// Refuses to replace the membership if the cluster would then report tables as lost.
@@ -105,10 +136,13 @@ impl Entering {
     }
 }
 
-/// Stops the node if its directory, at `path`, turns out to be outdated after the main group's replica has started.
+/// Stops the node if its directory, at `path`, turns out to be outdated or damaged after the main group's replica has
+/// started.
 pub(crate) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
-    if confirm_directory(&cluster.peers, main).await && (main.ended().await.is_none() || !main.is_outdated())
-    {
+    let is_outdated =
+        !confirm_directory(&cluster.peers, main).await || main.ended().await.is_some() && main.is_outdated();
+    let damage = main.damage().filter(|_| main.status().borrow().members.len() > 1);
+    if !is_outdated && damage.is_none() {
         return;
     }
     let (members, peers) = (main.status().borrow().members.clone(), &cluster.peers);
@@ -118,6 +152,15 @@ pub(crate) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftRepli
     addresses.sort_unstable();
     addresses.dedup();
     let former = FormerCluster { id: main.membership().cluster, addresses };
+    if let Some(damage) = damage {
+        let cause = format!("this node's replica of the main group is damaged ({damage}); {RESTART_DAMAGED}");
+        return mark_and_stop(cluster, former, (path, DAMAGED), cause).await;
+    }
+    if peers.had_torn_log.load(Ordering::SeqCst) {
+        // The next start cannot see that any more. Without the marker, it only takes the directory for an older copy.
+        let path = path.clone();
+        drop(blocking(move || Ok(volume::write_file(&path, DAMAGED, &[])?)).await);
+    }
     mark_and_stop(cluster, former, (path, OUTDATED), RESTART_OUTDATED.to_owned()).await;
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mnemon_disc::volume;
 use mnemon_links::FormerPeer;
-use mnemon_replica::{GroupError, RaftReplica};
+use mnemon_replica::{GroupError, Member, Membership, RaftReplica};
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,12 @@ impl FormerCluster {
         let id = peers.first()?.cluster;
         let members = peers.iter().filter(|peer| peer.cluster == id);
         Some(Self { id, addresses: members.map(|peer| peer.address.clone()).collect() })
+    }
+
+    /// The cluster of a member, with the addresses of the other members.
+    pub(super) fn of_members(own: Membership, members: Vec<Member>) -> Self {
+        let others = members.into_iter().filter(|member| member.number != own.member);
+        Self { id: own.cluster, addresses: others.map(|member| member.address).collect() }
     }
 
     pub(crate) fn read(directory: &Path, name: &str) -> Option<Self> {

@@ -221,6 +221,10 @@ impl mnemon_replica::Links for GroupLinks {
         Some(u64::try_from(absence.since.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
+    fn describe_damage(&self) -> Option<String> {
+        self.peers.damage.describe(self.group)
+    }
+
     fn may_take_part(&self) -> bool {
         self.peers.unconfirmed_log.lock().is_none()
     }

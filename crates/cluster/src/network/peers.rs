@@ -20,6 +20,7 @@ use super::discovering::Beacon;
 use super::group_links::MemberMap;
 use super::introductions::Introductions;
 use super::sightings::{FailureDetector, NodeLiveness};
+use crate::health::damage::DamageReports;
 
 /// Startup grace period for a node that has never connected.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
@@ -80,6 +81,9 @@ pub(crate) struct Peers {
     pub(crate) has_cluster: AtomicBool,
     /// The main group's log as this node found it, until another member has been asked whether it is outdated.
     pub(crate) unconfirmed_log: Mutex<Option<LogExtent>>,
+    /// Whether the main group's log has ended with an incomplete record at this start.
+    pub(crate) had_torn_log: AtomicBool,
+    pub(crate) damage: DamageReports,
     pub(crate) stopping: Departures,
     /// The stopping nodes that are about to close their replicas.
     pub(crate) closing: Departures,
@@ -110,6 +114,8 @@ impl Peers {
             has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
             unconfirmed_log: Mutex::default(),
+            had_torn_log: AtomicBool::new(false),
+            damage: DamageReports::default(),
             stopping: Departures::default(),
             closing: Departures::default(),
             disconnecting: Departures::default(),

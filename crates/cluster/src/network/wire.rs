@@ -106,6 +106,12 @@ pub(crate) enum Request {
     Staying,
     /// Report whether the receiver has room for a snapshot. Sent from format level 19 on.
     SnapshotOffer { group: u32, offer: SnapshotOffer },
+    /// The sender's replica is damaged. Sent from format level 19 on.
+    Damaged(DamageReport),
+    /// Give the member on this node an ID above `after` in the main group. Sent from format level 19 on.
+    Renew { node: u128, after: u64 },
+    /// An operator lets a data group continue without its damaged replicas. Sent from format level 19 on.
+    GiveUpDamaged { group: u32 },
 }
 
 impl Request {
@@ -226,6 +232,20 @@ pub(crate) enum Holding {
     },
     /// A running RAM replica of a mixed group.
     RamLearner(LogSummary),
+}
+
+/// A node's damaged replica, and what that node knows about the other replicas of its group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DamageReport {
+    pub(crate) group: u32,
+    /// A description of the damage, including the file.
+    pub(crate) cause: String,
+    /// The nodes whose replicas are running.
+    pub(crate) intact: Vec<String>,
+    /// The nodes that may have a replica, but do not reply.
+    pub(crate) absent: Vec<String>,
+    /// Whether the group has no quorum without its damaged replicas.
+    pub(crate) is_blocked: bool,
 }
 
 /// What one member knows about a starting node.

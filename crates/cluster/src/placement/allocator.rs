@@ -155,6 +155,9 @@ impl ClusterTables {
             // The table has just been partitioned, or this node has not seen its group yet.
             return "the table is moving to other nodes; retry".to_owned();
         }
+        if let Some(damage) = self.controller.peers.damage.describe(group) {
+            return damage;
+        }
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table or partition are permanently gone, and its rows are lost; find \

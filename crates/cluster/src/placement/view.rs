@@ -76,6 +76,13 @@ impl ClusterView for ClusterTables {
         Some(main.member.groups().borrow().get(&group).map(of).unwrap_or_default())
     }
 
+    fn damaged_groups(&self) -> BTreeMap<u32, String> {
+        let mut groups = self.controller.peers.damage.blocked_groups();
+        // A running replica of the main group explains its own timeouts.
+        groups.retain(|group, _| *group != MAIN || self.controller.copies.get(MAIN).is_none());
+        groups
+    }
+
     fn format_level(&self) -> FormatLevel {
         self.controller.copies.get(MAIN).map(|main| main.member.status().borrow().level).unwrap_or_default()
     }

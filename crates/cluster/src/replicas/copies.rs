@@ -87,9 +87,10 @@ impl Copies {
 
     /// Returns a token that proves that this node has no rows of a disk group, or `None` if it may have some,
     /// even in a closed replica. If two calls return the same token, the node had no rows at any time between
-    /// them.
+    /// them. A damaged replica that an operator has given up has no rows.
     pub(crate) fn absence(&self, group: u32) -> Option<u64> {
         let is_empty = self.joining.read().contains(&group)
+            || self.failed.is_given_up(group) && self.failed.damaged().contains_key(&group)
             || self.get(group).is_some_and(|copy| copy.member.awaits_first_snapshot())
             || group != MAIN && self.get(group).is_none() && !self.has_directory(group);
         is_empty.then(|| self.deletions.load(Ordering::SeqCst))

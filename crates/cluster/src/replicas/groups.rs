@@ -195,10 +195,10 @@ impl GroupController {
     ) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
+        self.end_own_turn(main, group, placed).await?;
         if self.discard_if_failed(group, placed).await? {
             return Ok(());
         }
-        self.end_own_turn(main, group, placed).await?;
         match self.copies.get(group) {
             // A replica that is no longer assigned here may still be the only one with the rows.
             None if is_wanted || self.copies.has_directory(group) => self.begin(main, group, placed).await,

@@ -4,16 +4,18 @@
 //! that it has a quorum without them. The node then joins the group under a new member ID. It does so at most once
 //! per group and run, so that a failing disk does not fill up with old copies.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
-use mnemon_replica::{GroupError, Placed};
+use mnemon_replica::{GroupError, KnownDamage, Placed};
 use parking_lot::Mutex;
 
+use super::copies::Copies;
 use super::groups::GroupController;
-use crate::membership::joining::{ANSWER_WITHIN, blocking};
+use crate::health::damage::KeptFiles;
+use crate::membership::joining::{ANSWER_WITHIN, blocking, unless_damaged};
 use crate::network::wire::{Reply, Request, decode, encode};
 
 /// The disk groups whose local replica has failed.
@@ -21,6 +23,12 @@ use crate::network::wire::{Reply, Request, decode, encode};
 pub(crate) struct FailedReplicas {
     /// Groups whose directory is unusable.
     unusable: Mutex<BTreeSet<u32>>,
+    /// Those of them that have a damaged file, each with a description. They are not opened again.
+    damaged: Mutex<BTreeMap<u32, String>>,
+    /// For each group that is about to be opened again, the tables that its last run has found damaged.
+    pub(super) skipped: Mutex<BTreeMap<u32, KnownDamage>>,
+    /// Groups that an operator allows to continue without their damaged replicas, until they have a leader.
+    given_up: Mutex<BTreeSet<u32>>,
     /// Groups whose directory has been moved aside since the node started.
     replaced: Mutex<BTreeSet<u32>>,
     /// Groups whose replica could not be opened for lack of disk space.
@@ -30,8 +38,31 @@ pub(crate) struct FailedReplicas {
 impl FailedReplicas {
     pub(crate) fn forget(&self, group: u32) {
         self.unusable.lock().remove(&group);
+        self.damaged.lock().remove(&group);
+        self.skipped.lock().remove(&group);
+        self.given_up.lock().remove(&group);
         self.replaced.lock().remove(&group);
         self.without_space.lock().remove(&group);
+    }
+
+    pub(crate) fn damaged(&self) -> BTreeMap<u32, String> {
+        self.damaged.lock().clone()
+    }
+
+    pub(crate) fn give_up(&self, group: u32) {
+        self.given_up.lock().insert(group);
+    }
+
+    pub(crate) fn is_given_up(&self, group: u32) -> bool {
+        self.given_up.lock().contains(&group)
+    }
+}
+
+fn record_damage(copies: &Copies, group: u32, cause: &str) {
+    let cause = format!("in {}, {cause}", copies.directory(group).display());
+    copies.failed.unusable.lock().insert(group);
+    if copies.failed.damaged.lock().insert(group, cause.clone()).is_none() {
+        tracing::error!(group, cause, "this node's replica of a group is damaged");
     }
 }
 
@@ -43,32 +74,40 @@ impl GroupController {
         step: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
     ) -> Result<T, String> {
         let copies = self.copies.clone();
-        blocking(move || {
-            let result = step();
-            if result.as_ref().is_err_and(GroupError::is_disc_full) {
-                copies.failed.without_space.lock().insert(group);
-            }
-            if result.as_ref().is_err_and(GroupError::is_damage) {
-                copies.failed.unusable.lock().insert(group);
-            } else {
-                copies.failed.unusable.lock().remove(&group);
-            }
-            result
-        })
-        .await
+        let step = move || {
+            step().inspect_err(|cause| {
+                copies.failed.without_space.lock().extend(cause.is_disc_full().then_some(group))
+            })
+        };
+        unless_damaged(step).await?.inspect_err(|cause| record_damage(&self.copies, group, cause))
     }
 
-    /// Gives up a failed replica if the group has a leader elsewhere. Returns whether it did.
+    /// Gives up a failed replica if the group has a leader elsewhere. Returns whether it did, or is damaged and has to
+    /// wait for that.
     pub(super) async fn discard_if_failed(&self, group: u32, placed: &Placed) -> Result<bool, String> {
         let (failed, copy) = (&self.copies.failed, self.copies.get(group));
+        if let Some(copy) = &copy
+            && let Some(tables) = copy.member.tables_to_skip()
+        {
+            // There is no other replica, so the next step opens this one again for its intact tables.
+            failed.skipped.lock().insert(group, tables);
+            return self.close(copy).await.map(|()| true);
+        }
         if copy.as_ref().is_some_and(|copy| matches!(copy.member.closed(), Some(Some(_)))) {
             // Route this node's clients to the other replicas without waiting for the removal.
             self.catalog.leave_group(group, true);
             failed.unusable.lock().insert(group);
         }
+        if let Some(cause) = copy.as_ref().and_then(|copy| copy.member.damage()) {
+            record_damage(&self.copies, group, &cause);
+        }
+        if copy.as_ref().is_some_and(|copy| copy.member.closed().is_none() && copy.member.leader().is_some())
+        {
+            failed.given_up.lock().remove(&group);
+        }
         let is_due = failed.unusable.lock().contains(&group) && !failed.replaced.lock().contains(&group);
         if !is_due || !self.request_own_removal(group, placed).await {
-            return Ok(false);
+            return Ok(failed.damaged.lock().contains_key(&group));
         }
         self.copies.deletions.fetch_add(1, Ordering::SeqCst);
         if let Some(copy) = &copy {
@@ -76,8 +115,9 @@ impl GroupController {
         }
         let path = self.copies.directory(group);
         let kept_in = blocking(move || Ok(volume::move_aside(&path)?)).await?;
+        let damage = failed.damaged().remove(&group);
+        failed.forget(group);
         failed.replaced.lock().insert(group);
-        failed.unusable.lock().remove(&group);
         self.copies.unreadable.write().remove(&group);
         tracing::warn!(
             group,
@@ -85,6 +125,10 @@ impl GroupController {
             "this node's replica of a group is damaged, outdated or has failed; it was moved aside, and the node \
              copies the tables again as a new member"
         );
+        if let Some(cause) = damage {
+            let kept = Some(KeptFiles::Directory(kept_in));
+            self.peers.damage.record_replacement((group, cause), kept);
+        }
         Ok(true)
     }
 

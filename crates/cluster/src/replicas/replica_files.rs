@@ -43,7 +43,6 @@ impl GroupController {
     ) -> Result<Arc<RaftReplica>, String> {
         let main = self.copies.get(MAIN).ok_or("this node is stopping")?;
         let links = Arc::new(GroupLinks::of_data_group(&main, group));
-        let is_disc_only = store.is_disc_only();
         let setup = Setup {
             store,
             links: links.clone(),
@@ -52,7 +51,9 @@ impl GroupController {
             timing: self.timing,
             in_ram,
         };
-        let opening = self.open_step(group, move || RaftReplica::open(directory, setup)).await?;
+        let skipped = self.copies.failed.skipped.lock().remove(&group).unwrap_or_default();
+        let opening =
+            self.open_step(group, move || RaftReplica::open(directory, setup)?.load(&skipped)).await?;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
         let copy = GroupCopy::new(member.clone(), links);
@@ -63,8 +64,8 @@ impl GroupController {
                 // A replica that failed to start could never report its log position during a recovery, so
                 // delete it.
                 self.end(&copy).await?;
-            } else if started.is_err() && is_disc_only {
-                // Its start needs disk space, so the next step tries again.
+            } else if started.is_err() {
+                // The next step tries again.
                 self.close(&copy).await?;
             }
             started?;

@@ -13,7 +13,7 @@ use mnemon_table::{Catalog, TableError};
 use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::{Services, forwarding, sentinel, subscribers};
 use crate::eventual;
-use crate::membership::changes::{admit, admit_to_group, remove, remove_node};
+use crate::membership::changes::{admit, admit_to_group, remove, remove_node, renew};
 use crate::membership::standing;
 use crate::network::addresses::receive_address;
 use crate::network::group_links::{GroupCopy, MAIN};
@@ -57,19 +57,13 @@ impl Handler for Dispatcher {
             };
             let GroupController { copies, peers, catalog, services, eventual, .. } = &cluster.controller;
             let Some(main) = copies.get(MAIN) else {
-                return encode(&match request {
-                    Some(Request::Meet)
-                        if !copies.are_closed() && !peers.has_cluster.load(Ordering::SeqCst) =>
-                    {
-                        Reply::Alone { node: peers.own().0 }
-                    }
-                    _ => Reply::Later("the node is not in a cluster yet".to_owned()),
-                });
+                return encode(&answer_without_main(&cluster.controller, &from, request).await);
             };
             encode(&match request {
                 Some(Request::Join { node, kept }) => {
                     admit(&main, copies, catalog, (node, kept), &from).await
                 }
+                Some(Request::Renew { node, after }) => renew(&main, catalog, node, after).await,
                 Some(Request::Meet) => Reply::Member,
                 Some(Request::Hears(nodes)) => {
                     Reply::Heard(nodes.into_iter().any(|node| peers.links().hears(NodeId(node))))
@@ -171,9 +165,27 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
     }
 }
 
+/// Handles a request while this node's replica of the main group is not running.
+async fn answer_without_main(controller: &GroupController, from: &Peer, request: Option<Request>) -> Reply {
+    let GroupController { peers, copies, .. } = controller;
+    let is_damaged = peers.damage.has(MAIN, peers.links().name());
+    match request {
+        Some(Request::Meet) if !copies.are_closed() && !peers.has_cluster.load(Ordering::SeqCst) => {
+            Reply::Alone { node: peers.own().0 }
+        }
+        Some(Request::FormatLevel) if is_damaged => Reply::FormatLevel(peers.highest_level),
+        // A recovery keeps this node as a member, which then takes a new ID.
+        Some(Request::Survey { group: MAIN }) if is_damaged => {
+            Reply::Holding(Some(Holding::Nothing { token: 0, member: None }))
+        }
+        Some(report @ Request::Damaged(_)) => receive_announcement(controller, from, &report).await,
+        _ => Reply::Later("the node is not in a cluster yet".to_owned()),
+    }
+}
+
 /// Records what another node has announced about itself.
 async fn receive_announcement(controller: &GroupController, from: &Peer, news: &Request) -> Reply {
-    let GroupController { peers, catalog, services, leavers, .. } = controller;
+    let GroupController { peers, copies, catalog, services, leavers, .. } = controller;
     match news {
         Request::Overloaded => leavers.overloaded.add(from.node),
         Request::Leaving => {
@@ -189,6 +201,8 @@ async fn receive_announcement(controller: &GroupController, from: &Peer, news: &
         }
         Request::Disconnecting => peers.disconnecting.add(from.node),
         Request::Stalled => peers.stalled.add(from.node),
+        Request::Damaged(report) => peers.damage.record(&from.name, report.clone()),
+        Request::GiveUpDamaged { group } => copies.failed.give_up(*group),
         _ => return unknown(),
     }
     Reply::Taken

@@ -11,7 +11,7 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 15] = [
+const PROCESSES: [&str; 16] = [
     "eventual",
     "groups",
     "identity",
@@ -20,6 +20,7 @@ const PROCESSES: [&str; 15] = [
     "cleanup",
     "read-hints",
     "outages",
+    "damage",
     "timeouts",
     "reinstatement",
     "partition-lease",

@@ -87,14 +87,20 @@ impl Catalog {
     /// The tables that are damaged: their records cannot be read from the disk. O(tables) when there are any.
     #[must_use]
     pub fn damaged(&self) -> Vec<TableDamage> {
-        if !self.has_closed_tables() {
-            return Vec::new();
+        let (directory, mut found) = (self.directory(), Vec::new());
+        if self.has_closed_tables() || directory.groups.iter().any(|group| group.store().closed_copies() > 0)
+        {
+            let damaged =
+                |table: Arc<Table>| Some(TableDamage { cause: table.damage()?, table: table.name() });
+            found.extend(directory.tables().into_iter().filter_map(damaged));
         }
-        let damaged = |table: Arc<Table>| {
-            let cause = table.damage()?;
-            Some(TableDamage { table: table.name(), cause })
-        };
-        self.directory().tables().into_iter().filter_map(damaged).collect()
+        for (group, cause) in
+            self.router.cluster().map(|cluster| cluster.damaged_groups()).unwrap_or_default()
+        {
+            let tables = directory.tables_of_group(group).into_iter();
+            found.extend(tables.map(|table| TableDamage { table, cause: cause.clone() }));
+        }
+        found
     }
 
     /// The reason that loading stopped early, if it did.

@@ -111,7 +111,9 @@ impl Directory {
         }
         let (table, cluster) = (name.to_owned(), self.router.require_cluster(name));
         match cluster {
-            Ok(cluster) if cluster.is_to_be_here(group) => TableError::Loading { table, percent: 0 },
+            Ok(cluster) if cluster.is_to_be_here(group) => {
+                self.router.damage_error(name, group).unwrap_or(TableError::Loading { table, percent: 0 })
+            }
             Ok(cluster) => TableError::NoCopy { table, nodes: cluster.nodes(group).join(", ") },
             Err(cause) => cause,
         }

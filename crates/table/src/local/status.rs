@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use mnemon_store::{Durability, Kind, LoadProgress, StoreError, TableId, TableReplica};
 
 use super::hash_scan::cursor_at;
+use crate::directory::MAIN;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 
@@ -69,6 +70,13 @@ impl TableVersion {
         }
         if self.stored.copy.is_gone() {
             return TableError::Transforming(self.name());
+        }
+        // An empty database stays closed until this node knows whether the cluster replicates it.
+        if self.is_database()
+            && !self.stored.copy.needs_disc_load()
+            && let Some(damage) = self.router.damage_error(&self.name(), MAIN)
+        {
+            return damage;
         }
         let percent = self.stored.copy.load_progress().map_or(99, LoadProgress::percent);
         TableError::Loading { table: self.name(), percent }

@@ -1,5 +1,6 @@
 //! The cluster as the tables see it.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -36,6 +37,10 @@ pub trait ClusterView: Send + Sync {
 
     /// How a Raft group is stored. A group that is lost or unknown has no nodes. `None` if this node is stopping.
     fn redundancy(&self, group: u32) -> Option<Redundancy>;
+
+    /// The Raft groups that have no quorum until an operator gives up or repairs their damaged replicas, each with a
+    /// description that names the files.
+    fn damaged_groups(&self) -> BTreeMap<u32, String>;
 
     /// The cluster's format level, as far as this node knows.
     fn format_level(&self) -> FormatLevel;
@@ -97,6 +102,12 @@ impl Router {
         // The slots of the main group and of eventual tables are never reused.
         let cluster = (slot != MAIN && slot != EVENTUAL_GROUP).then(|| self.cluster()).flatten();
         cluster.and_then(|cluster| cluster.group_in_slot(slot)).unwrap_or(slot)
+    }
+
+    /// The error for a table whose group is [damaged](ClusterView::damaged_groups), if it is.
+    pub(crate) fn damage_error(&self, table: &str, group: u32) -> Option<TableError> {
+        let cause = self.cluster()?.damaged_groups().remove(&group)?;
+        Some(TableError::Damaged { table: table.to_owned(), cause })
     }
 
     /// The ID of this node's cluster, if it has joined one.

@@ -91,6 +91,7 @@ impl GroupController {
             let logs = logs_of(holdings);
             // Only an operator may give up the writes that one replica has acknowledged alone.
             let current = placed.failover.grant.filter(|grant| placed.nodes.contains(&grant.node));
+            let current = current.filter(|_| !self.copies.failed.is_given_up(group));
             if current.is_some_and(|grant| logs.iter().all(|log| log.member != grant.member)) {
                 return false;
             }

@@ -5,6 +5,7 @@
 //! return detect that they were removed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_api::{Failure, Recovery, Survivor};
@@ -13,6 +14,7 @@ use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
 use mnemon_store::Replica as _;
 use tokio::time::{sleep, timeout};
 
+use super::damaged_majority::recover_damaged_groups;
 use crate::health::status::ClusterStatus;
 use crate::membership::leaving::refused;
 use crate::network::group_links::MAIN;
@@ -28,7 +30,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 impl ClusterStatus {
     /// Reports the last log entry of each reachable member, and the tables that none of them stores.
     pub async fn recovery(&self) -> Result<Recovery, Failure> {
-        let known = self.present()?.status().borrow().members.clone();
+        let known = self.intact_main()?.status().borrow().members.clone();
         let holdings = self.controller.survey(MAIN, &known).await;
         let survives =
             |node: &u128| known.iter().zip(&holdings).any(|(of, has)| of.node == *node && has.is_some());
@@ -46,9 +48,10 @@ impl ClusterStatus {
         Ok(Recovery { members: known.iter().zip(&holdings).map(describe).collect(), without_copy })
     }
 
-    /// Removes all members that this node cannot reach. `keep` must be this node's name.
+    /// Removes all members that this node cannot reach or, if the main group has a quorum, gives up the damaged replicas
+    /// that block other groups. `keep` must be this node's name.
     pub async fn recover(&self, keep: &str) -> Result<(), Failure> {
-        let member = self.present()?;
+        let member = self.intact_main()?;
         let this = self.copies.names_of(&[self.peers.own().0]).concat();
         if this != keep {
             let message = format!(
@@ -58,7 +61,11 @@ impl ClusterStatus {
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [member.membership().member];
-        if !is_alone && self.has_quorum(&member).await {
+        let has_quorum = !is_alone && self.has_quorum(&member).await;
+        if (is_alone || has_quorum) && recover_damaged_groups(&self.controller, &member).await? {
+            return Ok(());
+        }
+        if has_quorum {
             let message = "recovery is not needed, because the cluster still has a quorum. If nodes have just \
                  failed, retry in a few seconds. To remove a lost node, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
@@ -83,6 +90,12 @@ impl ClusterStatus {
             }
         }
         Err(refused("NOQUORUM", "recovery has not finished: there is no leader yet; retry shortly"))
+    }
+
+    /// This node's replica of the main group. If that is damaged, the error names the node to recover from.
+    fn intact_main(&self) -> Result<Arc<RaftReplica>, Failure> {
+        let damage = || self.peers.damage.describe(MAIN);
+        self.present().map_err(|joining| damage().map_or(joining, |damage| refused("OTHERNODE", damage)))
     }
 
     /// Whether a quorum is still running. A leader serves reads until its lease ends, so one read proves nothing.

@@ -33,7 +33,10 @@ impl Admin {
             // Do not block writes to the available partitions while waiting for one that has no quorum.
             let remaining =
                 table.destinations().into_iter().filter(|to| !self.directory().has_no_replica(to.name()));
-            let probes = Vec::from_iter(remaining.map(|to| table.ask_at(to, Request::Size)));
+            let probe = async |to| {
+                table.ask_at(to, Request::Size).await.map(drop).or_else(TableError::unless_damaged)
+            };
+            let probes = Vec::from_iter(remaining.map(probe));
             try_join_all(probes).await.map_err(TableError::before_switch)?;
             self.request_cancellation(name).await.map_err(TableError::before_switch)?;
             let fence = self.fence(name, random_number(), FencePurpose::Discard).await?;

@@ -127,7 +127,10 @@ impl Admin {
         if !fence.placeholder.is_some_and(|placeholder| self.router.moves.has_placeholder(placeholder)) {
             return Err(TableError::Transforming(replica.name()));
         }
-        replica.check_exists()?;
+        match purpose {
+            FencePurpose::Discard => replica.check_replaceable()?,
+            FencePurpose::Move => replica.check_exists()?,
+        }
         let group = self.groups().of_store(replica.store()).ok_or(StoreError::Closed)?;
         await_queued_commits(&*group).await;
         let change = GuardedChange::Fence { table: replica.id(), fence };

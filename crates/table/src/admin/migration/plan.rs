@@ -208,7 +208,7 @@ impl Admin {
     /// # Errors
     /// `Transforming` if a restore has locked the table, because it could not be fenced after its rows are copied.
     pub(crate) async fn current_definition(&self, replica: &LocalTable) -> Result<Reply, TableError> {
-        replica.read_barrier().await?;
+        replica.read_barrier().await.or_else(TableError::unless_damaged)?;
         if self.is_locked_without_fence(replica) {
             return Err(TableError::Transforming(replica.name()));
         }

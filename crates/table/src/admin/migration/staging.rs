@@ -95,7 +95,7 @@ impl Admin {
         replica: &LocalTable,
         definition: &[u8],
     ) -> Result<Reply, TableError> {
-        replica.read_barrier().await?;
+        replica.read_barrier().await.or_else(TableError::unless_damaged)?;
         if replica.is_write_locked() {
             return Err(TableError::Transforming(replica.name()));
         }
@@ -119,7 +119,7 @@ impl Admin {
 
     /// Confirms that the table has no fence, and completes the steps that follow a switch.
     pub(crate) async fn settle_staging(&self, replica: &LocalTable) -> Result<Reply, TableError> {
-        replica.read_barrier().await?;
+        replica.read_barrier().await.or_else(TableError::unless_damaged)?;
         if replica.is_write_locked() {
             return Err(TableError::Transforming(replica.name()));
         }

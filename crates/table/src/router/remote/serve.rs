@@ -89,7 +89,7 @@ impl Table {
             }
         } else if request.uses_schema() && schema.is_some_and(|schema| schema != version.schema().version()) {
             // Otherwise the caller could adopt the outdated schema of a replica that lags.
-            version.read_barrier().await?;
+            version.read_barrier().await.or_else(TableError::unless_damaged)?;
             let schema = serde_json::to_string(&**version.schema());
             let schema = schema.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
             return Ok(Reply::OtherSchema { schema, since: version.current_schema_since() });
