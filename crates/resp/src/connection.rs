@@ -234,9 +234,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };
-                        if std::mem::take(&mut self.awaited.may_show_rows) {
-                            self.session.touch_rows();
-                        }
+                        self.awaited.touch_rows(&mut self.session);
                         if !self.wait_until_durable(first).await? {
                             return self.close_gracefully().await;
                         }

@@ -20,7 +20,7 @@ use crate::answer::Answer;
 use crate::command;
 use crate::failure::Failure;
 use crate::protocol::Progress;
-use crate::session::{CatchUpFuture, Execution, PendingReply, Started, may_change_data};
+use crate::session::{CatchUpFuture, Execution, PendingReply, Session, Started, may_change_data};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
@@ -35,19 +35,26 @@ impl InFlightReply {
     }
 }
 
-/// Describes the pending replies that have arrived. Whoever acts on a field resets it.
+/// Describes the pending replies that have arrived. Each field is reset when it is used.
 #[derive(Default)]
 pub(super) struct AwaitedReplies {
     pub(super) has_outage: bool,
     /// Whether a command may have read rows that were written after its batch started, so that its reply must wait
     /// for another sync. A refusal need not.
-    pub(super) may_show_rows: bool,
+    may_show_rows: bool,
 }
 
 impl AwaitedReplies {
     pub(super) fn record(&mut self, answer: &Answer) {
         self.has_outage |= answer.is_outage();
         self.may_show_rows |= !matches!(answer, Answer::Failed(Failure::Rejected(_), _));
+    }
+
+    /// Makes the session wait for that sync, if it is needed.
+    pub(super) fn touch_rows(&mut self, session: &mut Session) {
+        if std::mem::take(&mut self.may_show_rows) {
+            session.touch_rows();
+        }
     }
 }
 
