@@ -97,6 +97,8 @@ async fn check_without_receipts(cluster: &Rc<Cluster>) {
         [1, 2].into_iter().for_each(|node| network.cut(node, OBSERVER));
         sleep(WARM_UP).await;
         network.reset_connections(OBSERVER);
+        // If the cut heals in the same instant, a connection may deliver the reply before it notices the reset.
+        sleep(WARM_UP).await;
         [1, 2].into_iter().for_each(|node| network.heal(node, OBSERVER));
     };
     let ((), reply) = tokio::join!(lose_reply, client.call("INCR n"));
