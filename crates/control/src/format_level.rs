@@ -90,6 +90,8 @@ impl FormatLevel {
     pub const KEY_EVENTS: Self = Self(19);
     /// Adds the check that a node has room for a snapshot, before the transfer.
     pub const SNAPSHOT_OFFERS: Self = Self(19);
+    /// Adds large rows in pieces to checkpoints, backups, snapshot transfers and the messages of eventual tables.
+    pub const ROW_PIECES: Self = Self(19);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);

@@ -3,7 +3,7 @@
 //!
 //! Invariants: a file that has its final name is complete and durable, and every byte is covered by a
 //! checksum that is verified before the byte is used. The writer defines the meaning and order of entries,
-//! and whether duplicates may occur.
+//! and whether duplicates may occur. An entry that is written in pieces spans one block for each piece.
 //!
 //! ```
 //! use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter};
@@ -30,10 +30,12 @@
 //! # Ok::<(), mnemon_disc::DiscError>(())
 //! ```
 
+mod entry;
 mod format;
 mod reader;
 mod writer;
 
+pub use entry::Entry;
 pub use format::{CHECKPOINT_FORMAT, checkpoint_name, parse_checkpoint_name};
 pub use reader::{Block, Checkpoint, Entries};
 pub use writer::{CheckpointWriter, Written};
@@ -43,7 +45,7 @@ use crate::identity::NodeId;
 /// Maximum length of `meta`.
 pub const MAX_META_BYTES: usize = 1 << 20;
 
-/// Maximum length of an entry.
+/// Maximum length of an entry that is not written in pieces, and of a piece.
 pub const MAX_ENTRY_BYTES: usize = 1 << 30;
 
 /// Identifies a checkpoint.

@@ -137,8 +137,9 @@ impl Salvage {
         for number in 0..checkpoint.blocks() {
             match checkpoint.read_block(number) {
                 Ok(block) => {
-                    for entry in block.entries() {
-                        each(entry)?;
+                    // An entry with a damaged piece is skipped. The loop reports that piece's block when it gets there.
+                    for entry in checkpoint.entries_of(&block).filter_map(|entry| entry.joined().ok()) {
+                        each(&entry)?;
                         found.entries += 1;
                     }
                 }

@@ -45,6 +45,7 @@ pub struct NodeBuilder {
     pub(crate) load_in_background: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) disc_cache_bytes: u64,
+    pub(crate) max_message_bytes: usize,
     pub(crate) maintenance_interval: Duration,
     pub(crate) backups: BackupSettings,
     pub(crate) cluster: ClusterSettings,
@@ -63,6 +64,7 @@ impl Default for NodeBuilder {
             load_in_background: false,
             checkpoint_bytes: 64 << 20,
             disc_cache_bytes: 64 << 20,
+            max_message_bytes: 64 << 20,
             maintenance_interval: Duration::from_millis(100),
             backups: BackupSettings::default(),
             cluster: ClusterSettings::default(),
@@ -119,6 +121,15 @@ impl NodeBuilder {
     #[must_use]
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Self {
         self.checkpoint_bytes = bytes;
+        self
+    }
+
+    /// For tests: lowers the size of the largest message with rows, so that small rows are copied in pieces. A piece is
+    /// 1/128 of it, and the largest commit of a replicated table is half of it. At least 8 KiB. Default: 64 MiB.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_message_bytes(mut self, bytes: usize) -> Self {
+        self.max_message_bytes = bytes;
         self
     }
 

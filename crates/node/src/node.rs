@@ -84,6 +84,9 @@ impl Node {
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
         let mut config = StoreConfig::new(settings.clock);
+        config.counters.limits.set_message_bytes(settings.max_message_bytes);
+        // In a cluster, the main group allows them once it has reached their format level.
+        config.counters.limits.allow_pieces(settings.cluster.address.is_none());
         if let Some(seed) = Cluster::hash_seed(&settings.cluster, data.as_deref()) {
             config.hash_seed = seed;
         }

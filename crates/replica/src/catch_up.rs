@@ -75,6 +75,7 @@ impl From<TransferError> for Obstacle {
             TransferError::Link(cause) => Self::Link(cause),
             TransferError::Rejected(cause) => Self::Rejected(cause),
             TransferError::Shortage(shortage) => Self::Shortage(shortage),
+            TransferError::RowTooLarge { .. } => Self::Rejected(cause.to_string()),
         }
     }
 }

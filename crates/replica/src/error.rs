@@ -70,6 +70,15 @@ pub enum TransferError {
     /// The sender cannot encode a part.
     #[error(transparent)]
     Encoding(StoreError),
+    /// A row exceeds a message, and the cluster's format level does not allow pieces.
+    #[error(
+        "a row of {bytes} bytes is too large to copy below format level 19; complete the upgrade of the cluster, or \
+         shrink the row"
+    )]
+    RowTooLarge {
+        /// The size of the encoded row.
+        bytes: usize,
+    },
     /// A part or its reply did not arrive.
     #[error("{0}")]
     Link(String),

@@ -12,7 +12,6 @@ use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
-use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
     SchemaChange, Store, StoreError, TableId, TableOp, TableReplica, purpose_of,
@@ -97,8 +96,9 @@ impl Shared {
         body: EncodedBody,
         now_ms: u64,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
-        if body.len() > MAX_COMMIT_BYTES {
-            return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_COMMIT_BYTES });
+        let limit = self.store.limits().commit_bytes();
+        if body.len() > limit {
+            return Err(StoreError::TooLarge { bytes: body.len(), limit });
         }
         let mut proposals = self.proposals.lock();
         // Other proposals are few, and many of them release locks.

@@ -147,6 +147,9 @@ impl Shared {
     }
 
     pub(crate) fn publish_status(&self, status: Status) {
+        if status.level >= mnemon_control::FormatLevel::ROW_PIECES {
+            self.store.limits().allow_pieces(true);
+        }
         if self.leader.swap(status.leader.unwrap_or(0), Ordering::Relaxed) > 0 && status.leader.is_none() {
             self.leaderless_since_ms.store(self.store.monotonic_ms(), Ordering::Relaxed);
         }

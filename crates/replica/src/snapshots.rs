@@ -68,7 +68,7 @@ impl Job {
             Self::Send(sending, offer) => {
                 let (to, transfer, node) = (sending.message.to, sending.transfer, sending.node.clone());
                 let accepted = offer.map_or(Ok(()), |offer| links.offer_snapshot(to, offer));
-                let sent = accepted.and_then(|()| sending.run(links));
+                let sent = accepted.and_then(|()| sending.run(links, store.limits()));
                 if let Err(cause) = &sent {
                     tracing::warn!(group = links.group(), node, %cause, "cannot send a snapshot; retrying");
                 }

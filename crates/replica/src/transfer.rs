@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
+use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter, Entry};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, Headroom, NodeId};
-use mnemon_store::{SavedRows, SavedTable, Store, StoreError, TableFiles};
+use mnemon_store::{Limits, SavedRows, SavedTable, Store, StoreError, TableFiles};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
@@ -32,6 +32,15 @@ enum Part<'a> {
     },
     /// The last part, with the Raft message that makes the member install the snapshot.
     End { transfer: u64, message: Cow<'a, Bytes> },
+    /// A piece of a large row, from level 19. A row's pieces are sent consecutively.
+    Piece {
+        transfer: u64,
+        table: u64,
+        clock: u64,
+        #[serde(borrow)]
+        bytes: &'a Bytes,
+        is_last: bool,
+    },
 }
 
 /// A job that sends the current snapshot to a lagging member. Its files stay readable if a newer snapshot
@@ -74,38 +83,87 @@ impl SendSnapshotJob {
         Ok(Self { node, message, transfer, snapshot, tables, trees })
     }
 
-    pub(crate) fn run(self, links: &dyn Links) -> Result<(), TransferError> {
+    pub(crate) fn run(self, links: &dyn Links, limits: &Limits) -> Result<(), TransferError> {
         let transfer = self.transfer;
-        let send = |part: &Part<'_>| {
-            let part = encode(part).map_err(TransferError::Encoding)?;
-            links.send_part(self.message.to, part)
-        };
-        send(&Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&self.snapshot)) })?;
+        let sender = PartSender { links, to: self.message.to, transfer, limits };
+        sender.send(&Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&self.snapshot)) })?;
         for (of, checkpoint) in &self.tables {
             let (table, clock) = (u64::from(of.table().0), of.clock());
-            send(&Part::Rows { transfer, table, clock, rows: Vec::new() })?;
+            sender.send(&Part::Rows { transfer, table, clock, rows: Vec::new() })?;
             for number in 0..checkpoint.blocks() {
-                let sent = checkpoint.read_block(number, |rows| {
-                    send(&Part::Rows {
-                        transfer,
-                        table,
-                        clock,
-                        rows: rows.iter().map(|row| Bytes::new(row)).collect(),
-                    })
-                });
+                let sent = checkpoint.read_block(number, |rows| sender.send_rows((table, clock), rows));
                 sent.map_err(TransferError::Unreadable)??;
             }
         }
         for mut tree in self.trees {
             while let Some(page) = tree.next_page().map_err(TransferError::Unreadable)? {
-                let rows = page.iter().map(Vec::as_slice).map(Bytes::new).collect();
-                send(&Part::Rows { transfer, table: tree.table, clock: tree.clock, rows })?;
+                let rows = Vec::from_iter(page.iter().map(|row| Entry::from(&row[..])));
+                sender.send_rows((tree.table, tree.clock), &rows)?;
             }
         }
         let message = encode_message(0, &self.message).ok_or_else(|| {
             TransferError::Encoding(StoreError::Encoding("the snapshot message is invalid".to_owned()))
         })?;
-        send(&Part::End { transfer, message: Cow::Borrowed(Bytes::new(&message)) })
+        sender.send(&Part::End { transfer, message: Cow::Borrowed(Bytes::new(&message)) })
+    }
+}
+
+/// Sends the parts of one transfer.
+struct PartSender<'s> {
+    links: &'s dyn Links,
+    to: u64,
+    transfer: u64,
+    limits: &'s Limits,
+}
+
+impl PartSender<'_> {
+    fn send(&self, part: &Part<'_>) -> Result<(), TransferError> {
+        self.links.send_part(self.to, encode(part).map_err(TransferError::Encoding)?)
+    }
+
+    /// Sends small rows in batches, and large ones in pieces.
+    fn send_rows(&self, (table, clock): (u64, u64), rows: &[Entry<'_>]) -> Result<(), TransferError> {
+        let send_batch = |rows| self.send(&Part::Rows { transfer: self.transfer, table, clock, rows });
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for row in rows {
+            // If a row is stored in pieces, the cluster has reached their format level.
+            let is_small =
+                |image: &&[u8]| self.limits.allowed_piece_bytes().is_none_or(|most| image.len() <= most);
+            let Some(image) = row.whole().filter(is_small) else {
+                self.send_pieces((table, clock), *row)?;
+                continue;
+            };
+            if image.len() > self.limits.message_bytes() - 2 * self.limits.piece_bytes() {
+                return Err(TransferError::RowTooLarge { bytes: image.len() });
+            }
+            batch.push(Bytes::new(image));
+            bytes += image.len();
+            if bytes >= self.limits.piece_bytes() {
+                send_batch(std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+        }
+        if batch.is_empty() { Ok(()) } else { send_batch(batch) }
+    }
+
+    fn send_pieces(&self, (table, clock): (u64, u64), row: Entry<'_>) -> Result<(), TransferError> {
+        let mut stored_pieces = row.pieces().peekable();
+        while let Some(stored) = stored_pieces.next() {
+            let stored =
+                stored.map_err(|cause| TransferError::Unreadable(StoreError::Disc(cause.to_string())))?;
+            let mut pieces = stored.chunks(self.limits.piece_bytes());
+            while let Some(bytes) = pieces.next() {
+                let is_last = pieces.len() == 0 && stored_pieces.peek().is_none();
+                self.send(&Part::Piece {
+                    transfer: self.transfer,
+                    table,
+                    clock,
+                    bytes: Bytes::new(bytes),
+                    is_last,
+                })?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -161,7 +219,14 @@ impl SnapshotReceiver {
             }
             Part::Rows { transfer, table, clock, rows } => {
                 let mut arriving = self.take_current((from, transfer))?;
-                arriving.take_rows((table, clock), &rows, self.place.1)?;
+                let writer = arriving.writer_for((table, clock), self.place.1)?;
+                rows.iter().try_for_each(|row| writer.push(row))?;
+                self.arriving = Some(arriving);
+                Ok(None)
+            }
+            Part::Piece { transfer, table, clock, bytes, is_last } => {
+                let mut arriving = self.take_current((from, transfer))?;
+                arriving.writer_for((table, clock), self.place.1)?.push_piece(bytes, is_last)?;
                 self.arriving = Some(arriving);
                 Ok(None)
             }
@@ -194,22 +259,25 @@ impl SnapshotReceiver {
 }
 
 impl IncomingSnapshot {
-    fn take_rows(
+    /// The file of a table. The first call for a table completes the file of the previous one.
+    fn writer_for(
         &mut self,
         (table, clock): (u64, u64),
-        rows: &[&Bytes],
         node: NodeId,
-    ) -> Result<(), GroupError> {
-        if self.writer.as_ref().is_none_or(|(current, _, _)| *current != table) {
+    ) -> Result<&mut CheckpointWriter, GroupError> {
+        if self.writer.as_ref().is_some_and(|(current, _, _)| *current != table) {
             self.finish_table()?;
-            let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
-            let writer = CheckpointWriter::create(self.files.clone(), &header, CheckpointOptions::default())?;
-            self.writer = Some((table, clock, writer));
         }
-        if let Some((_, _, writer)) = &mut self.writer {
-            rows.iter().try_for_each(|row| writer.push(row))?;
-        }
-        Ok(())
+        let (_, _, writer) = match &mut self.writer {
+            Some(current) => current,
+            none => {
+                let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
+                let writer =
+                    CheckpointWriter::create(self.files.clone(), &header, CheckpointOptions::default())?;
+                none.insert((table, clock, writer))
+            }
+        };
+        Ok(writer)
     }
 
     fn finish_table(&mut self) -> Result<(), GroupError> {
@@ -339,6 +407,19 @@ mod tests {
         assert_eq!(restarted.names(), before);
 
         fixture.receiver.discard_up_to(9);
+        assert_eq!(fixture.disc.names(), before);
+    }
+
+    #[test]
+    fn a_transfer_that_ends_within_a_row_is_discarded() {
+        let mut fixture = Fixture::new();
+        let before = fixture.disc.names();
+        fixture.begin((2, 1));
+        let piece =
+            Part::Piece { transfer: 1, table: 1, clock: 7, bytes: Bytes::new(b"half"), is_last: false };
+        fixture.receiver.take(2, &encode(&piece).unwrap()).unwrap();
+        let end = Part::End { transfer: 1, message: Cow::Borrowed(Bytes::new(&[])) };
+        assert!(matches!(fixture.receiver.take(2, &encode(&end).unwrap()), Err(GroupError::Disc(_))));
         assert_eq!(fixture.disc.names(), before);
     }
 

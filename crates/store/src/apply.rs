@@ -92,12 +92,13 @@ fn delete(slot: &mut impl RowSlot, cause: Cause, version: u64) -> Outcome {
 
 fn assemble(slot: &mut impl RowSlot, length: u64) -> Result<Outcome, OpError> {
     let chunks: &List = elements::present(slot)?.ok_or(OpError::Missing)?;
-    let image = chunks.iter().collect::<Vec<_>>().concat();
-    if image.len() as u64 != length {
+    if chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>() != length {
         return Err(OpError::Missing);
     }
-    let row =
-        row_image::decode(&image).ok().filter(|row| row.key() == slot.key()).ok_or(OpError::WrongType)?;
+    let row = row_image::decode_pieces(chunks.iter())
+        .ok()
+        .filter(|row| row.key() == slot.key())
+        .ok_or(OpError::WrongType)?;
     let chunks = slot.put(row.restamped(slot.version(), row.expires_at()));
     slot.free(chunks);
     Ok(Outcome::Changed(true))

@@ -20,6 +20,7 @@ pub(crate) mod stream;
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};
 
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 pub use bag::Bag;
 use formats::Formats;
 pub use formats::bytes_of_term;
@@ -122,6 +123,37 @@ enum Image<'a> {
     SortedSet(#[serde(borrow)] <SortedSet as Formats>::Image<'a>),
     Stream(#[serde(borrow)] <Stream as Formats>::Image<'a>),
     ExpiringHash(#[serde(borrow)] ExpiringImage<'a>),
+}
+
+impl Collection {
+    /// The fields of the collection's [`Image`], starting with its tag.
+    pub(crate) fn tokens(&self) -> Tokens<'_> {
+        let (tag, fields) = match self {
+            Self::Hash(own) => {
+                ExpiringImage::tokens(own).map_or_else(|| (0, own.tokens()), |fields| (6, fields))
+            }
+            Self::Bag(own) => (1, own.tokens()),
+            Self::List(own) => (2, own.tokens()),
+            Self::Set(own) => (3, own.tokens()),
+            Self::SortedSet(own) => (4, own.tokens()),
+            Self::Stream(own) => (5, own.tokens()),
+        };
+        Box::new(std::iter::once(Token::Number(tag)).chain(fields))
+    }
+
+    /// The inverse of `tokens`.
+    pub(crate) fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        match from.number()? {
+            0 => Hash::read(from).map(Self::Hash),
+            1 => Bag::read(from).map(Self::Bag),
+            2 => List::read(from).map(Self::List),
+            3 => Set::read(from).map(Self::Set),
+            4 => SortedSet::read(from).map(Self::SortedSet),
+            5 => Stream::read(from).map(Self::Stream),
+            6 => ExpiringImage::read(from).map(Self::Hash),
+            _ => None,
+        }
+    }
 }
 
 collection_types! {

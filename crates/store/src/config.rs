@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use crate::clock::Clock;
 use crate::event::Sink;
 use crate::eviction::MemoryTotals;
+use crate::limits::Limits;
 use crate::read_hints::HintBuffer;
 use crate::store::Store;
 
@@ -31,6 +32,8 @@ pub struct StoreConfig {
 /// Counters shared by all stores of a catalog, so that one read covers them all.
 #[derive(Default)]
 pub struct Counters {
+    /// The sizes in which rows are copied.
+    pub limits: Limits,
     /// Incremented whenever the record layout of a table may have changed.
     pub(crate) schema_epoch: AtomicU64,
     /// Whether a table was written since the last check.

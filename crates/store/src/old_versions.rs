@@ -17,6 +17,14 @@ use crate::snapshot::Retention;
 
 /// Overhead per old version: its entry in the tree.
 const OLD_VERSION_OVERHEAD: usize = 64;
+/// The most that an old version of a collection counts, because it usually shares nearly all elements with the current
+/// one. Otherwise each write to a collection above the limit for before-images would close all snapshots.
+const COLLECTION_BYTES_MAX: usize = 16 << 20;
+
+fn bytes_of(row: &Row) -> usize {
+    let most = if row.as_collection().is_some() { COLLECTION_BYTES_MAX } else { usize::MAX };
+    row.memory().min(most) + OLD_VERSION_OVERHEAD
+}
 
 struct OldVersion {
     /// The clock of the commit that replaced or removed the row.
@@ -52,7 +60,7 @@ impl OldVersions {
     }
 
     pub(crate) fn keep(&mut self, position: Position, row: Row, until: u64) {
-        self.bytes += row.memory() + OLD_VERSION_OVERHEAD;
+        self.bytes += bytes_of(&row);
         self.newest = until;
         self.rows.entry(position).or_default().push(OldVersion { until, row });
     }
@@ -125,7 +133,7 @@ impl OldVersions {
             self.rows.range_mut::<Position, _>((start, Bound::Unbounded)).take(PAGE_ROWS)
         {
             for old_version in extract_unneeded(old_versions, needed) {
-                self.bytes = self.bytes.saturating_sub(old_version.row.memory() + OLD_VERSION_OVERHEAD);
+                self.bytes = self.bytes.saturating_sub(bytes_of(&old_version.row));
                 dropped.old_versions.push(old_version);
             }
             page.push(position.clone());
@@ -180,6 +188,27 @@ mod tests {
     use crate::op::{Expiry, Op, When};
     use crate::snapshot::Snapshot;
     use crate::store::Store;
+
+    #[test]
+    fn a_write_to_a_collection_above_the_limit_for_before_images_does_not_close_a_snapshot() {
+        let snapshot_bytes_max = super::COLLECTION_BYTES_MAX + (1 << 20);
+        let store =
+            Store::new(StoreConfig { snapshot_bytes_max, ..StoreConfig::new(Box::new(ManualClock::at(0))) });
+        let copy = store.create(TableId(1), TableOptions::new(Kind::Set)).unwrap();
+        let put = |field: &[u8], value: &[u8]| {
+            let op = Op::FieldPut {
+                key: b"k"[..].into(),
+                fields: vec![(field.into(), value.into())],
+                when: When::Always,
+            };
+            store.commit_one(&copy, 0, &op).unwrap().1.unwrap();
+        };
+        put(b"large", &vec![0; snapshot_bytes_max]);
+        let snapshot = store.snapshot(1_000);
+        put(b"small", b"value");
+        store.maintain_snapshots();
+        snapshot.check().unwrap();
+    }
 
     #[test]
     fn a_hot_row_keeps_one_old_version_per_snapshot() {

@@ -1,10 +1,19 @@
 //! A row as an entry of a checkpoint or a backup: version, expiry, key, value, in postcard's form. The order of fields is the
-//! format; `docs/internals/formats.md` gives its history.
+//! format; `docs/internals/formats.md` gives its history. A large row is encoded and decoded in [`Pieces`].
 
+mod pieces;
+pub(crate) mod tokens;
+
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use mnemon_disc::checkpoint::Entry;
 use serde::{Deserialize, Serialize};
 
+use pieces::Head;
+pub use pieces::{Piece, Pieces, decode_pieces, length};
+
+use crate::checkpoint::failed;
 use crate::collection::Collection;
 use crate::encoding;
 use crate::error::StoreError;
@@ -26,18 +35,28 @@ enum ValueImage<'a> {
     Collection(#[serde(with = "crate::collection::formats")] Arc<Collection>),
 }
 
-/// The fields that precede a row's value.
-#[derive(Deserialize)]
-pub(crate) struct Head<'a> {
-    pub(crate) version: u64,
-    pub(crate) expires_at: Option<u64>,
-    #[serde(borrow, with = "serde_bytes")]
-    pub(crate) key: &'a [u8],
+/// Decodes the head of a row in a checkpoint, without its value.
+pub(crate) fn head(entry: Entry<'_>) -> Result<Head<'_>, StoreError> {
+    match entry.whole() {
+        Some(bytes) => postcard::from_bytes(bytes).map_err(invalid),
+        None => read_pieces(entry, Head::of_pieces),
+    }
 }
 
-/// Decodes a row's head without its value.
-pub(crate) fn head(bytes: &[u8]) -> Result<Head<'_>, StoreError> {
-    postcard::from_bytes(bytes).map_err(invalid)
+/// Decodes a row in a checkpoint.
+pub(crate) fn decode_entry(entry: Entry<'_>) -> Result<Row, StoreError> {
+    entry.whole().map_or_else(|| read_pieces(entry, |pieces| decode_pieces(pieces)), decode)
+}
+
+/// Passes an entry's pieces to `read`. An unreadable piece ends them, and its error replaces the result.
+fn read_pieces<'e, T>(
+    entry: Entry<'e>,
+    read: impl FnOnce(&mut dyn Iterator<Item = Cow<'e, [u8]>>) -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    let mut failure = None;
+    let result =
+        read(&mut entry.pieces().map_while(|piece| piece.map_err(|cause| failure = Some(cause)).ok()));
+    failure.map_or(result, |cause| Err(failed(cause)))
 }
 
 fn invalid(cause: postcard::Error) -> StoreError {

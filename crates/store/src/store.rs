@@ -14,6 +14,7 @@ use crate::error::StoreError;
 use crate::event::{Batch, Change, Reporting, Sink, TableId};
 use crate::hash_rows::Hasher;
 use crate::journal::{Appended, Journal};
+use crate::limits::Limits;
 use crate::op::{Op, Outcome};
 use crate::precondition::Precondition;
 use crate::receipts::Receipts;
@@ -95,6 +96,12 @@ impl Store {
             pending: PendingWrites::default(),
             receipts: Receipts::default(),
         }
+    }
+
+    /// The sizes in which this node copies rows.
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        &self.counters.limits
     }
 
     pub(crate) fn journal(&self) -> Option<&Journal> {

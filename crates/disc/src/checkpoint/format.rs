@@ -6,8 +6,15 @@ use crate::fields::Fields;
 use crate::identity::NodeId;
 use crate::log::parse_number;
 
-/// The current checkpoint format version.
-pub const CHECKPOINT_FORMAT: u16 = 1;
+/// The newest checkpoint format version. Only a file with an entry in pieces has it.
+pub const CHECKPOINT_FORMAT: u16 = 2;
+/// The format of all other files. The header's checksum always covers this number, because the writer needs that checksum
+/// before it knows the entries.
+const WHOLE_ENTRIES_FORMAT: u16 = 1;
+/// The position of the format in the header.
+pub(super) const FORMAT_OFFSET: usize = 8;
+/// Set in a block's entry count if the block holds a piece that is not the last.
+const CONTINUES: u32 = 1 << 31;
 
 pub(super) const MAGIC: [u8; 8] = *b"MNEMNCKP";
 pub(super) const END_MAGIC: [u8; 8] = *b"MNEMCEND";
@@ -40,7 +47,7 @@ pub(super) fn encode_header(header: &CheckpointHeader) -> Result<(Vec<u8>, u32),
     }
     let mut bytes = Vec::with_capacity(HEADER + header.meta.len());
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&CHECKPOINT_FORMAT.to_le_bytes());
+    bytes.extend_from_slice(&WHOLE_ENTRIES_FORMAT.to_le_bytes());
     bytes.extend_from_slice(&[0; 2]);
     bytes.extend_from_slice(&(header.meta.len() as u32).to_le_bytes());
     bytes.extend_from_slice(&header.table.to_le_bytes());
@@ -80,6 +87,11 @@ pub(super) fn decode_header(
     meta: Vec<u8>,
     name: &str,
 ) -> Result<(CheckpointHeader, u32), DiscError> {
+    let mut fixed = *fixed;
+    let format = &mut fixed[FORMAT_OFFSET..FORMAT_OFFSET + 2];
+    if *format == CHECKPOINT_FORMAT.to_le_bytes() {
+        format.copy_from_slice(&WHOLE_ENTRIES_FORMAT.to_le_bytes());
+    }
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&fixed[..HEADER - 4]), &meta);
     if fixed[HEADER - 4..] != checksum.to_le_bytes() {
         return Err(DiscError::corrupt(name, 0, "its header fails its checksum"));
@@ -97,14 +109,18 @@ pub(super) struct BlockHeader {
     pub(super) stored: u32,
     /// Uncompressed length of the entries. The block is compressed if this exceeds `stored`.
     pub(super) raw: u32,
+    /// The number of entries that start in the block. It is 0 for each piece except the first.
     pub(super) entries: u32,
+    /// Whether the next block holds another piece of the same entry.
+    pub(super) continues: bool,
     pub(super) number: u32,
 }
 
 impl BlockHeader {
     pub(super) fn encode(&self, payload: &[u8], salt: u32) -> [u8; BLOCK_HEADER] {
         let mut bytes = [0; BLOCK_HEADER];
-        for (place, field) in [self.stored, self.raw, self.entries, self.number].into_iter().enumerate() {
+        let entries = if self.continues { self.entries | CONTINUES } else { self.entries };
+        for (place, field) in [self.stored, self.raw, entries, self.number].into_iter().enumerate() {
             bytes[4 + place * 4..8 + place * 4].copy_from_slice(&field.to_le_bytes());
         }
         let checksum = crc32c::crc32c_append(crc32c::crc32c_append(salt, &bytes[4..]), payload);
@@ -116,8 +132,9 @@ impl BlockHeader {
     pub(super) fn decode(bytes: &[u8], salt: u32) -> Option<(Self, &[u8])> {
         let mut fields = Fields(bytes);
         let checksum = fields.u32()?;
+        let (stored, raw, entries, number) = (fields.u32()?, fields.u32()?, fields.u32()?, fields.u32()?);
         let header =
-            Self { stored: fields.u32()?, raw: fields.u32()?, entries: fields.u32()?, number: fields.u32()? };
+            Self { stored, raw, entries: entries & !CONTINUES, continues: entries & CONTINUES != 0, number };
         let payload = fields.0;
         let good = crc32c::crc32c_append(salt, &bytes[4..]) == checksum;
         (good && usize::try_from(header.stored).ok()? == payload.len()).then_some((header, payload))

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use super::CheckpointHeader;
 use super::format::{
     BLOCK_HEADER, BlockHeader, HEADER, INDEX_ENTRY, TRAILER, Trailer, decode_header, meta_len,
 };
+use super::{CheckpointHeader, Entry};
 use crate::disc::{Disc, DiscFile, read_exact};
 use crate::error::DiscError;
 use crate::fields::{Fields, take_length};
@@ -151,6 +151,30 @@ impl Checkpoint {
     /// # Errors
     /// `Corrupt`, `Io`, or `Missing` if `number` is past the last block.
     pub fn read_block(&self, number: usize) -> Result<Block, DiscError> {
+        let (header, raw) = self.read_payload(number)?;
+        let raw = if header.entries == 0 { Vec::new() } else { raw };
+        Ok(Block { raw, next: header.continues.then_some(number + 1) })
+    }
+
+    /// Iterates over the entries that start in a block of this file.
+    pub fn entries_of<'c>(&'c self, block: &'c Block) -> impl Iterator<Item = Entry<'c>> {
+        block.entries().map(move |first| Entry { first, rest: block.next.map(|number| (self, number)) })
+    }
+
+    /// Reads a piece that continues an entry. Also returns whether another piece follows.
+    pub(super) fn read_piece(&self, number: usize) -> Result<(Vec<u8>, bool), DiscError> {
+        let (header, mut raw) = self.read_payload(number)?;
+        if header.entries > 0 {
+            let what = format!("block {number} does not continue the entry of the previous block");
+            return Err(DiscError::corrupt(&self.name, self.offsets[number], what));
+        }
+        let length = Entries { rest: &raw }.next().map_or(0, <[u8]>::len);
+        raw.drain(..raw.len() - length);
+        Ok((raw, header.continues))
+    }
+
+    /// Reads and verifies a block, and returns its uncompressed payload.
+    fn read_payload(&self, number: usize) -> Result<(BlockHeader, Vec<u8>), DiscError> {
         let (Some(from), Some(to)) = (self.offsets.get(number), self.offsets.get(number + 1)) else {
             let what =
                 format!("the checkpoint has only {} blocks, but block {number} was requested", self.blocks());
@@ -175,13 +199,13 @@ impl Checkpoint {
         } else {
             return Err(bad("declares an impossible uncompressed size"));
         };
-        let block = Block { raw };
-        let mut entries = block.entries();
+        let mut entries = Entries { rest: &raw };
         let count = entries.by_ref().count();
-        if usize::try_from(header.entries) != Ok(count) || !entries.rest.is_empty() {
+        let declared = if header.continues { 1 } else { header.entries.max(1) };
+        if usize::try_from(declared) != Ok(count) || !entries.rest.is_empty() {
             return Err(bad("does not contain the number of entries that its header declares"));
         }
-        Ok(block)
+        Ok((header, raw))
     }
 
     /// Reads and checks every block.
@@ -220,14 +244,16 @@ fn offsets(index: &[u8], trailer: &Trailer, begin: u64) -> Option<Vec<u64>> {
     (fits && entries == trailer.entries).then_some(offsets)
 }
 
-/// The entries of one block.
+/// The entries that start in one block.
 #[derive(Debug)]
 pub struct Block {
     raw: Vec<u8>,
+    /// The block in which the entry continues.
+    next: Option<usize>,
 }
 
 impl Block {
-    /// Iterates over the entries in order.
+    /// Iterates over the first piece of each entry, in order. [`Checkpoint::entries_of`] also reaches the other pieces.
     #[must_use]
     pub fn entries(&self) -> Entries<'_> {
         Entries { rest: &self.raw }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::format::{BlockHeader, INDEX_ENTRY, Trailer, checkpoint_name, encode_header};
+use super::format::{
+    BlockHeader, CHECKPOINT_FORMAT, FORMAT_OFFSET, INDEX_ENTRY, Trailer, checkpoint_name, encode_header,
+};
 use super::{CheckpointHeader, CheckpointOptions, MAX_ENTRY_BYTES};
 use crate::disc::{Disc, DiscFile, TEMP_SUFFIX};
 use crate::error::DiscError;
@@ -19,6 +21,10 @@ pub struct CheckpointWriter {
     salt: u32,
     block: Vec<u8>,
     block_entries: u32,
+    /// Whether the last entry awaits more pieces.
+    continues: bool,
+    /// Whether any entry spans several blocks.
+    has_pieces: bool,
     /// Output buffer for a block and its header.
     out: Vec<u8>,
     index: Vec<u8>,
@@ -65,6 +71,8 @@ impl CheckpointWriter {
             salt,
             block: Vec::new(),
             block_entries: 0,
+            continues: false,
+            has_pieces: false,
             out: Vec::new(),
             index: Vec::new(),
             offset: 0,
@@ -81,19 +89,40 @@ impl CheckpointWriter {
     /// Appends an entry.
     ///
     /// # Errors
-    /// `TooLarge` if the entry exceeds [`MAX_ENTRY_BYTES`]. After `Io`, the checkpoint must be abandoned.
+    /// `TooLarge` if the entry exceeds [`MAX_ENTRY_BYTES`]; `Missing` if the previous entry lacks pieces. After `Io`,
+    /// the checkpoint must be abandoned.
     pub fn push(&mut self, entry: &[u8]) -> Result<(), DiscError> {
-        if entry.len() > MAX_ENTRY_BYTES {
-            return Err(DiscError::TooLarge { bytes: entry.len() as u64, limit: MAX_ENTRY_BYTES as u64 });
+        self.check_entry_complete()?;
+        self.push_piece(entry, true)
+    }
+
+    /// Appends the next piece of an entry of any size. If the previous piece was a last one, this starts an entry.
+    ///
+    /// # Errors
+    /// `TooLarge` if the piece exceeds [`MAX_ENTRY_BYTES`]. After `Io`, the checkpoint must be abandoned.
+    pub fn push_piece(&mut self, piece: &[u8], is_last: bool) -> Result<(), DiscError> {
+        if piece.len() > MAX_ENTRY_BYTES {
+            return Err(DiscError::TooLarge { bytes: piece.len() as u64, limit: MAX_ENTRY_BYTES as u64 });
         }
-        if !self.block.is_empty() && self.block.len() + entry.len() > self.options.block_bytes {
+        let is_first = !self.continues;
+        let is_split = !(is_first && is_last);
+        if !self.block.is_empty() && (is_split || self.block.len() + piece.len() > self.options.block_bytes) {
             self.end_block()?;
         }
-        put_length(&mut self.block, u32::try_from(entry.len()).expect("the limit is below 4 GiB"));
-        self.block.extend_from_slice(entry);
-        self.block_entries += 1;
-        self.entries += 1;
-        if self.block.len() >= self.options.block_bytes { self.end_block() } else { Ok(()) }
+        put_length(&mut self.block, u32::try_from(piece.len()).expect("the limit is below 4 GiB"));
+        self.block.extend_from_slice(piece);
+        self.block_entries += u32::from(is_first);
+        self.entries += u64::from(is_first);
+        self.continues = !is_last;
+        self.has_pieces |= is_split;
+        if is_split || self.block.len() >= self.options.block_bytes { self.end_block() } else { Ok(()) }
+    }
+
+    fn check_entry_complete(&self) -> Result<(), DiscError> {
+        if !self.continues {
+            return Ok(());
+        }
+        Err(DiscError::Missing { file: self.draft.clone(), what: "an entry lacks its last piece".to_owned() })
     }
 
     fn end_block(&mut self) -> Result<(), DiscError> {
@@ -105,6 +134,7 @@ impl CheckpointWriter {
             stored: length(payload),
             raw: length(&self.block),
             entries: self.block_entries,
+            continues: self.continues,
             number: length(&self.index) / INDEX_ENTRY as u32,
         };
         self.out.clear();
@@ -134,8 +164,13 @@ impl CheckpointWriter {
     /// Completes the file, syncs it and renames it to its final name.
     ///
     /// # Errors
-    /// `Io`, in which case the checkpoint is not created.
+    /// `Io`, or `Missing` if the last entry lacks pieces. The checkpoint is then not created.
     pub fn finish(mut self) -> Result<Written, DiscError> {
+        self.check_entry_complete()?;
+        if self.has_pieces {
+            let marked = self.file.write_at(FORMAT_OFFSET as u64, &CHECKPOINT_FORMAT.to_le_bytes());
+            marked.map_err(DiscError::io("write", &self.draft))?;
+        }
         if !self.block.is_empty() {
             self.end_block()?;
         }

@@ -12,6 +12,9 @@ use std::sync::Arc;
 
 use crate::script::NODE;
 
+/// Longer entries are written in pieces.
+const PIECE_BYTES: usize = 200;
+
 fn options(compress: bool) -> CheckpointOptions {
     CheckpointOptions { block_bytes: 1 << 10, compress, sync_every_bytes: 2 << 10 }
 }
@@ -20,7 +23,14 @@ fn write(disc: &FaultyDisc, entries: &[Vec<u8>], compress: bool) -> Result<Writt
     let header = CheckpointHeader { table: 5, clock: 77, node: NODE, meta: b"attributes".to_vec() };
     let mut writer = CheckpointWriter::create(Arc::new(disc.clone()), &header, options(compress))?;
     for entry in entries {
-        writer.push(entry)?;
+        if entry.len() <= PIECE_BYTES {
+            writer.push(entry)?;
+            continue;
+        }
+        let mut pieces = entry.chunks(PIECE_BYTES);
+        while let Some(piece) = pieces.next() {
+            writer.push_piece(piece, pieces.len() == 0)?;
+        }
     }
     writer.finish()
 }
@@ -29,7 +39,9 @@ fn read(disc: &dyn Disc, name: &str) -> Result<Vec<Vec<u8>>, DiscError> {
     let checkpoint = Checkpoint::open(disc, name, NODE)?;
     let mut entries = Vec::new();
     for number in 0..checkpoint.blocks() {
-        entries.extend(checkpoint.read_block(number)?.entries().map(<[u8]>::to_vec));
+        for entry in checkpoint.entries_of(&checkpoint.read_block(number)?) {
+            entries.push(entry.joined()?.into_owned());
+        }
     }
     assert_eq!(checkpoint.entries(), entries.len() as u64);
     checkpoint.verify()?;
@@ -169,4 +181,36 @@ fn too_much_meta_is_refused() {
     let refused = CheckpointWriter::create(Arc::new(disc.clone()), &header, CheckpointOptions::default());
     assert!(matches!(refused, Err(DiscError::TooLarge { .. })));
     assert!(disc.names().is_empty());
+}
+
+#[test]
+fn only_a_file_with_pieces_has_format_2() {
+    for (len, format) in [(PIECE_BYTES, 1), (PIECE_BYTES + 1, 2)] {
+        let disc = FaultyDisc::new();
+        let written = write(&disc, &[noise(len, 1)], true).unwrap();
+        assert_eq!((disc.bytes(&written.file).unwrap()[8], written.entries), (format, 1));
+    }
+}
+
+#[test]
+fn damage_to_any_piece_is_found_and_salvage_skips_only_that_entry() {
+    let (disc, entries) = (FaultyDisc::new(), [noise(9, 1), noise(3 * PIECE_BYTES, 2), noise(9, 3)]);
+    let written = write(&disc, &entries, false).unwrap();
+    let bytes = disc.bytes(&written.file).unwrap();
+    for piece in entries[1].chunks(PIECE_BYTES) {
+        let (damaged, offset) =
+            (FaultyDisc::new(), bytes.windows(piece.len()).position(|at| at == piece).unwrap());
+        let file = damaged.create(&written.file, 0).unwrap();
+        file.write_at(0, &bytes).unwrap();
+        file.write_at(offset as u64, &[!piece[0]]).unwrap();
+        assert!(matches!(read(&damaged, &written.file), Err(DiscError::Corrupt { .. })));
+        let (salvage, mut saved) = (mnemon_disc::Salvage::of(Arc::new(damaged)).unwrap(), Vec::new());
+        let of = mnemon_disc::CheckpointRef { table: 5, clock: 77, entries: 3, bytes: written.bytes };
+        let found = salvage.read_checkpoint(&of, |entry| {
+            saved.push(entry.to_vec());
+            Ok::<(), ()>(())
+        });
+        assert_eq!(found.unwrap().damage.len(), 1);
+        assert_eq!(saved, [entries[0].clone(), entries[2].clone()]);
+    }
 }

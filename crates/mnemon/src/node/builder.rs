@@ -82,6 +82,12 @@ impl NodeBuilder {
         Self(self.0.disc_cache_bytes(bytes))
     }
 
+    /// For tests: lowers the size of the largest message with rows, so that small rows are copied in pieces.
+    #[doc(hidden)]
+    pub fn max_message_bytes(self, bytes: usize) -> Self {
+        Self(self.0.max_message_bytes(bytes))
+    }
+
     /// Whether `start` returns before all tables are loaded from the data directory. A table returns
     /// [`Error::Loading`](crate::Error::Loading) until it is loaded; use [`Node::wait_for_tables`] to wait
     /// for it. Default: `false`.

@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 
-use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter};
+use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter, Entry};
 use mnemon_disc::{CheckpointRef, Disc, NodeId};
 
 use super::failed;
@@ -103,29 +103,29 @@ impl SavedTable {
         self.complete.blocks() + self.patch.as_ref().map_or(0, Checkpoint::blocks)
     }
 
-    /// Passes the [row images](row_image) of a block to `use_rows`.
+    /// Passes the [row images](row_image) that start in a block to `use_rows`.
     ///
     /// # Errors
     /// `Disc`, `Encoding`.
     pub fn read_block<T>(
         &self,
         number: usize,
-        use_rows: impl FnOnce(&[&[u8]]) -> T,
+        use_rows: impl FnOnce(&[Entry<'_>]) -> T,
     ) -> Result<T, StoreError> {
         let Some(patch) = &self.patch else {
             let block = self.complete.read_block(number).map_err(failed)?;
-            return Ok(use_rows(&Vec::from_iter(block.entries())));
+            return Ok(use_rows(&Vec::from_iter(self.complete.entries_of(&block))));
         };
         if let Some(number) = number.checked_sub(self.complete.blocks()) {
             let block = patch.read_block(number).map_err(failed)?;
-            return Ok(use_rows(&Vec::from_iter(block.entries().filter_map(written_row))));
+            return Ok(use_rows(&Vec::from_iter(patch.entries_of(&block).filter_map(written_row))));
         }
         let replaced =
             self.replaced.get_or_init(|| ReplacedKeys::of(patch)).as_ref().map_err(Clone::clone)?;
         let block = self.complete.read_block(number).map_err(failed)?;
         let mut rows = Vec::new();
-        for image in block.entries() {
-            if !replaced.contains(row_image::head(image)?.key) {
+        for image in self.complete.entries_of(&block) {
+            if !replaced.contains(&row_image::head(image)?.key) {
                 rows.push(image);
             }
         }
@@ -141,16 +141,17 @@ impl ReplacedKeys {
     fn of(patch: &Checkpoint) -> Result<Self, StoreError> {
         let mut keys = Self::default();
         for number in 0..patch.blocks() {
-            patch.read_block(number).map_err(failed)?.entries().try_for_each(|entry| keys.insert(entry))?;
+            let block = patch.read_block(number).map_err(failed)?;
+            patch.entries_of(&block).try_for_each(|entry| keys.insert(entry))?;
         }
         Ok(keys)
     }
 
     /// Adds the key of a patch entry.
-    pub(crate) fn insert(&mut self, entry: &[u8]) -> Result<(), StoreError> {
+    pub(crate) fn insert(&mut self, entry: Entry<'_>) -> Result<(), StoreError> {
         let key = match entry.split_first() {
-            Some((&WRITTEN, image)) => row_image::head(image)?.key,
-            Some((&REMOVED, key)) => key,
+            Some((WRITTEN, image)) => row_image::head(image)?.key,
+            Some((REMOVED, key)) => key.joined().map_err(failed)?,
             _ => return Err(StoreError::Encoding("an entry of a checkpoint patch is invalid".to_owned())),
         };
         self.0.insert(key.into());
@@ -163,8 +164,8 @@ impl ReplacedKeys {
 }
 
 /// The row image in a patch entry, unless the entry is a removal.
-pub(crate) fn written_row(entry: &[u8]) -> Option<&[u8]> {
-    entry.strip_prefix(&[WRITTEN])
+pub(crate) fn written_row(entry: Entry<'_>) -> Option<Entry<'_>> {
+    entry.split_first().filter(|(kind, _)| *kind == WRITTEN).map(|(_, image)| image)
 }
 
 /// Writes the changes since the table's complete file. Returns `None` if a patch cannot express them, or if that file
@@ -188,7 +189,7 @@ pub(crate) fn write(
     writer.scan(|rows| {
         for row in rows {
             if row.version() > complete.clock {
-                file.push(&row_image::encode(row, vec![WRITTEN])?).map_err(failed)?;
+                writer.push_row(&mut file, &[WRITTEN], row, &mut Vec::new())?;
             } else {
                 older_rows += 1;
             }
@@ -198,9 +199,9 @@ pub(crate) fn write(
     let mut unchanged_rows = 0;
     for number in 0..saved.blocks() {
         let Ok(block) = saved.read_block(number) else { return Ok(None) };
-        for image in block.entries() {
-            let old = row_image::head(image)?;
-            let key = copy.at(old.key);
+        for image in saved.entries_of(&block) {
+            let Ok(old) = row_image::head(image) else { return Ok(None) };
+            let key = copy.at(&old.key);
             let row =
                 store.shard_as_of(copy, copy.shard_of(key), clock, |shard| shard.rows.get_at(key, clock))?;
             match row.map_err(failed)? {
@@ -208,7 +209,7 @@ pub(crate) fn write(
                     unchanged_rows +=
                         u64::from((row.version(), row.expires_at()) == (old.version, old.expires_at))
                 }
-                None => file.push(&[&[REMOVED], old.key].concat()).map_err(failed)?,
+                None => file.push(&[&[REMOVED], &*old.key].concat()).map_err(failed)?,
             }
         }
     }

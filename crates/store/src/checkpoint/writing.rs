@@ -10,7 +10,7 @@ use super::patch::TableFiles;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::row::Row;
-use crate::row_image;
+use crate::row_image::{self, Pieces};
 use crate::scan::Scan;
 use crate::schema_job::SchemaJob;
 use crate::snapshot::Snapshot;
@@ -36,15 +36,36 @@ impl Writer<'_> {
         let mut bytes = Vec::new();
         self.scan(|rows| {
             for row in rows {
-                bytes.clear();
-                bytes = row_image::encode(row, std::mem::take(&mut bytes))?;
-                file.push(&bytes).map_err(failed)?;
+                self.push_row(&mut file, &[], row, &mut bytes)?;
             }
             job.advance(rows.len() as u64);
             job.check()
         })?;
         let written = file.finish().map_err(failed)?;
         Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes }.into())
+    }
+
+    /// Appends an entry that consists of `prefix` and the row's image. Overwrites `buffer`.
+    pub(super) fn push_row(
+        &self,
+        file: &mut CheckpointWriter,
+        prefix: &[u8],
+        row: &Row,
+        buffer: &mut Vec<u8>,
+    ) -> Result<(), StoreError> {
+        prefix.clone_into(buffer);
+        let Some(piece_bytes) =
+            self.store.limits().allowed_piece_bytes().filter(|bytes| row.memory() > *bytes)
+        else {
+            *buffer = row_image::encode(row, std::mem::take(buffer))?;
+            return file.push(buffer).map_err(failed);
+        };
+        for piece in Pieces::new(row, piece_bytes) {
+            buffer.extend_from_slice(&piece.bytes);
+            file.push_piece(buffer, piece.is_last).map_err(failed)?;
+            buffer.clear();
+        }
+        Ok(())
     }
 
     pub(super) fn scan(

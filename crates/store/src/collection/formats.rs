@@ -10,6 +10,7 @@ use mnemon_term::Term;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Collection, Image};
+use crate::row_image::tokens::{TokenReader, Tokens};
 
 /// The serialized forms of one collection type.
 pub(super) trait Formats: Sized {
@@ -22,6 +23,12 @@ pub(super) trait Formats: Sized {
     fn to_image(&self) -> Self::Image<'_>;
 
     fn from_image(image: Self::Image<'_>) -> Self;
+
+    /// The fields of the image, for a collection that is too large to encode at once.
+    fn tokens(&self) -> Tokens<'_>;
+
+    /// The inverse of `tokens`.
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self>;
 
     fn to_term(&self) -> Term;
 

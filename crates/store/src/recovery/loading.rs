@@ -405,7 +405,7 @@ fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
     let copy = &reading.load.copy;
     reading.checkpoint.read_block(number, |images| {
         for image in images {
-            copy.restore(row_image::decode(image)?);
+            copy.restore(row_image::decode_entry(*image)?);
         }
         copy.advance_load(images.len() as u64);
         Ok(())

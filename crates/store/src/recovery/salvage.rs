@@ -184,8 +184,8 @@ impl Store {
         let (table, mut rows, mut replaced) = (files.table(), Vec::new(), ReplacedKeys::default());
         let read_patch = |patch| {
             salvage.read_checkpoint(&patch, |entry| {
-                rows.extend(patch::written_row(entry).map(row_image::decode).transpose()?);
-                replaced.insert(entry)
+                rows.extend(patch::written_row(entry.into()).map(row_image::decode_entry).transpose()?);
+                replaced.insert(entry.into())
             })
         };
         let in_patch = files.patch.map(read_patch).transpose()?.unwrap_or_default();

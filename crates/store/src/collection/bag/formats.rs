@@ -7,6 +7,7 @@ use super::Bag;
 use crate::collection::formats::Formats;
 use crate::encoding;
 use crate::op::Bytes;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -29,6 +30,18 @@ impl Formats for Bag {
             bag.insert(object);
         }
         bag
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        Box::new(std::iter::once(Token::count(self.len())).chain(self.iter().map(Token::Bytes)))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let (mut bag, mut object) = (Self::default(), Vec::new());
+        for _ in 0..from.number()? {
+            bag.insert(from.bytes(&mut object)?);
+        }
+        Some(bag)
     }
 
     fn to_term(&self) -> Term {

@@ -8,6 +8,7 @@ use super::Hash;
 use crate::collection::formats::{Formats, binary, bytes_of_term, tagged, untagged};
 use crate::encoding;
 use crate::op::Fields;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -41,6 +42,28 @@ impl<'a> ExpiringImage<'a> {
         timed.iter().for_each(|(field, at_ms)| hash.expire_at(field, *at_ms));
         hash.hide_expired(self.horizon_ms);
         hash
+    }
+
+    /// The fields of the image, or `None` if no field of the hash has an expiry time.
+    pub(crate) fn tokens(hash: &'a Hash) -> Option<Tokens<'a>> {
+        let expiry = hash.expiry.as_ref()?;
+        let times = hash.iter_stored().flat_map(|element| Token::option(expiry.time_of(element.field())));
+        let times = std::iter::once(Token::count(hash.stored_len())).chain(times);
+        Some(Box::new(hash.tokens().chain(times).chain([Token::Number(expiry.horizon_ms)])))
+    }
+
+    /// The inverse of `tokens`.
+    pub(crate) fn read(from: &mut TokenReader<'_, '_>) -> Option<Hash> {
+        let fields = Hash::read(from)?;
+        from.number().filter(|times| *times == fields.stored_len() as u64)?;
+        let mut hash = fields.clone();
+        for element in fields.iter_stored() {
+            if from.flag()? {
+                hash.expire_at(element.field(), from.number()?);
+            }
+        }
+        hash.hide_expired(from.number()?);
+        Some(hash)
     }
 }
 
@@ -79,6 +102,24 @@ impl Formats for Hash {
             hash.insert(field, value);
         }
         hash
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        let head = [Token::Number(self.is_large().into()), Token::count(self.stored_len())];
+        let elements =
+            self.iter_stored().flat_map(|element| [element.field(), element.value()].map(Token::Bytes));
+        Box::new(head.into_iter().chain(elements))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let (mut hash, mut field, mut value) = (Self::default(), Vec::new(), Vec::new());
+        if from.flag()? {
+            hash.enlarge();
+        }
+        for _ in 0..from.number()? {
+            hash.insert(from.bytes(&mut field)?, from.bytes(&mut value)?);
+        }
+        Some(hash)
     }
 
     fn to_term(&self) -> Term {

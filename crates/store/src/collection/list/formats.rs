@@ -7,6 +7,7 @@ use super::List;
 use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
 use crate::encoding;
 use crate::op::Bytes;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -25,6 +26,18 @@ impl Formats for List {
 
     fn from_image(image: Image<'_>) -> Self {
         image.elements.iter().map(|element| &**element).collect()
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        Box::new(std::iter::once(Token::count(self.len())).chain(self.iter().map(Token::Bytes)))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let (mut list, mut element) = (Self::default(), Vec::new());
+        for _ in 0..from.number()? {
+            list.elements.insert(list.len(), &[from.bytes(&mut element)?]);
+        }
+        Some(list)
     }
 
     fn to_term(&self) -> Term {

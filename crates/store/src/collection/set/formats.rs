@@ -7,6 +7,7 @@ use super::Set;
 use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
 use crate::encoding;
 use crate::op::Bytes;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -33,6 +34,22 @@ impl Formats for Set {
             set.insert(member);
         }
         set
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        let head = [Token::Number(self.as_fields().is_large().into()), Token::count(self.len())];
+        Box::new(head.into_iter().chain(self.iter().map(Token::Bytes)))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let (mut set, mut member) = (Self::default(), Vec::new());
+        if from.flag()? {
+            set.enlarge();
+        }
+        for _ in 0..from.number()? {
+            set.insert(from.bytes(&mut member)?);
+        }
+        Some(set)
     }
 
     fn to_term(&self) -> Term {

@@ -7,6 +7,7 @@ use super::SortedSet;
 use crate::collection::formats::{Formats, binary, bytes_of_term, tagged, untagged};
 use crate::encoding;
 use crate::op::Scores;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -34,6 +35,24 @@ impl Formats for SortedSet {
             set.insert(member, *score);
         }
         set
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        let head = [Token::Number(self.is_large().into()), Token::count(self.len())];
+        let members = self.iter().flat_map(|(member, score)| [Token::Score(score), Token::Bytes(member)]);
+        Box::new(head.into_iter().chain(members))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let (mut set, mut member) = (Self::default(), Vec::new());
+        if from.flag()? {
+            set.enlarge();
+        }
+        for _ in 0..from.number()? {
+            let score = from.score().filter(|score| !score.is_nan())?;
+            set.insert(from.bytes(&mut member)?, score);
+        }
+        Some(set)
     }
 
     fn to_term(&self) -> Term {

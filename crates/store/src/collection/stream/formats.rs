@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata};
 use crate::collection::formats::{Formats, binary, bytes_of_term, bytes_of_terms, tagged};
+use crate::encoding;
+use crate::row_image::tokens::{Token, TokenReader, Tokens};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
@@ -43,6 +45,40 @@ impl Formats for Stream {
         stream.set_metadata(image.facts);
         image.groups.iter().for_each(|group| stream.put_group(&group.name, group.group()));
         stream
+    }
+
+    fn tokens(&self) -> Tokens<'_> {
+        let StreamMetadata { last, last_deleted, added } = self.facts();
+        let head = [last.ms, last.sequence, last_deleted.ms, last_deleted.sequence, added, self.len() as u64];
+        let entries = self.range(StreamId::MIN..=StreamId::MAX).flat_map(|entry| {
+            let head = [entry.id().ms, entry.id().sequence, entry.fields().count() as u64];
+            head.map(Token::Number).into_iter().chain(entry.fields().map(Token::Bytes))
+        });
+        let groups = self.groups().map(|(name, group)| {
+            let encoded = encoding::append(&GroupImage::of(name, group), Vec::new());
+            Token::Encoded(encoded.expect("encoding numbers and bytes cannot fail"))
+        });
+        let groups = std::iter::once(Token::count(self.groups().count())).chain(groups);
+        Box::new(head.map(Token::Number).into_iter().chain(entries).chain(groups))
+    }
+
+    fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {
+        let read_id =
+            |from: &mut TokenReader<'_, '_>| Some(StreamId { ms: from.number()?, sequence: from.number()? });
+        let facts =
+            StreamMetadata { last: read_id(from)?, last_deleted: read_id(from)?, added: from.number()? };
+        let (mut stream, mut field) = (Self::default(), Vec::new());
+        for _ in 0..from.number()? {
+            let id = read_id(from)?;
+            let fields = (0..from.number()?).map(|_| from.bytes(&mut field).map(<[u8]>::to_vec));
+            let fields: Vec<Vec<u8>> = fields.collect::<Option<_>>()?;
+            stream.push(id, &Vec::from_iter(fields.iter().map(Vec::as_slice)));
+        }
+        stream.set_metadata(facts);
+        // The groups are the last field of a row's image.
+        let groups: Vec<GroupImage> = postcard::from_bytes(&from.rest()).ok()?;
+        groups.iter().for_each(|group| stream.put_group(&group.name, group.group()));
+        Some(stream)
     }
 
     fn to_term(&self) -> Term {

@@ -139,6 +139,8 @@ fn dropping_a_table_frees_its_log_although_another_table_has_changes_and_does_no
 /// A table whose patch is current. Its many removed keys make it seem much smaller than it is.
 fn with_patch(disc: &FaultyDisc, seed: &Seed) -> Node {
     let (mut node, mut random, table) = (filled(disc), seed.random(0), TABLES[0]);
+    // The larger rows are saved in pieces of 2 KiB.
+    node.store().limits().set_message_bytes(256 << 10);
     let key = |number: u64| number.to_be_bytes().to_vec().into();
     let mut put = |numbers: std::ops::Range<u64>, bytes| {
         Vec::from_iter(numbers.map(|number| {
