@@ -5,8 +5,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_store::Row;
-use mnemon_table::{Catalog, CatalogSnapshot, Cut, TableSnapshot, database_number};
+use mnemon_store::Limits;
+use mnemon_table::{Catalog, CatalogSnapshot, Cut, RowPart, TableSnapshot, database_number};
 use tokio::sync::watch;
 
 use crate::coverage::{ALL_TABLES, Coverage, Scope, label};
@@ -126,6 +126,7 @@ pub(crate) fn write_snapshot<W: Write>(
     let moment = source.moment;
     let header = BackupHeader { clock: moment.clock(), created_ms: moment.time_ms(), id: source.id, meta };
     let mut writer = BackupWriter::covering(name, out, &header, Coverage { scope: Scope::Node, missing })?;
+    writer.piece_bytes = source.catalog.limits().allowed_piece_bytes();
     for table_snapshot in chosen {
         let database = table_snapshot.table.is_database();
         writer.begin_table(&BackedTable {
@@ -133,7 +134,8 @@ pub(crate) fn write_snapshot<W: Write>(
             database,
         })?;
         for page in moment.pages(table_snapshot) {
-            write_page(&mut writer, &page?, progress)?;
+            page?.iter().try_for_each(|row| writer.push(row))?;
+            report(&writer, progress)?;
         }
     }
     let written = writer.finish()?;
@@ -152,7 +154,7 @@ pub(crate) fn missing_from(cut: &Cut) -> Vec<String> {
 /// Writes a cluster backup, as taken by `node`. Blocks on `out`.
 pub(crate) async fn write_cut<W: Write>(
     cut: Cut,
-    node: &str,
+    (node, limits): (&str, &Limits),
     name: &str,
     out: W,
     progress: &Progress,
@@ -166,23 +168,26 @@ pub(crate) async fn write_cut<W: Write>(
     };
     let coverage = Coverage { scope: Scope::Cluster, missing: missing_from(&cut) };
     let mut writer = BackupWriter::covering(name, out, &header, coverage)?;
+    writer.piece_bytes = limits.allowed_piece_bytes();
     for table in cut.tables {
         let database = database_number(table.schema.name()).is_some();
         writer.begin_table(&BackedTable { schema: table.schema.clone(), database })?;
         let mut rows = table.rows();
-        while let Some(page) = rows.next_page().await? {
-            write_page(&mut writer, &page, progress)?;
+        while let Some(parts) = rows.next_parts(writer.piece_bytes.unwrap_or(usize::MAX)).await? {
+            for part in parts {
+                match part {
+                    RowPart::Row(row) => writer.push(&row)?,
+                    RowPart::Piece(piece) => writer.push_piece(&piece)?,
+                }
+            }
+            report(&writer, progress)?;
         }
     }
     writer.finish()
 }
 
-fn write_page(
-    writer: &mut BackupWriter<impl Write>,
-    rows: &[Row],
-    progress: &Progress,
-) -> Result<(), BackupError> {
-    rows.iter().try_for_each(|row| writer.push(row))?;
+/// Records the progress, and fails if the backup was cancelled.
+fn report(writer: &BackupWriter<impl Write>, progress: &Progress) -> Result<(), BackupError> {
     let written = writer.written();
     progress.note(written.rows, written.bytes);
     progress.check()

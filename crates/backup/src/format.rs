@@ -20,7 +20,7 @@ pub(crate) const HEADER: usize = 64;
 pub(crate) const BLOCK_HEADER: usize = 24;
 /// The maximum size of the metadata.
 pub(crate) const META_MAX: u32 = 64 << 20;
-/// The maximum size of an entry.
+/// The maximum size of a row that is not written in pieces.
 pub(crate) const ENTRY_MAX: usize = 1 << 30;
 /// The maximum compression ratio of LZ4.
 pub(crate) const MAX_RATIO: usize = 256;
@@ -36,6 +36,8 @@ pub(crate) enum BlockKind {
     TableEnd,
     /// The backup ends.
     End,
+    /// A piece of a large row. The last piece declares one entry, and the others none.
+    Piece,
 }
 
 impl BlockKind {
@@ -45,11 +47,14 @@ impl BlockKind {
             Self::Rows => 2,
             Self::TableEnd => 3,
             Self::End => 4,
+            Self::Piece => 5,
         }
     }
 
     fn of(number: u8) -> Option<Self> {
-        [Self::Table, Self::Rows, Self::TableEnd, Self::End].into_iter().find(|kind| kind.number() == number)
+        [Self::Table, Self::Rows, Self::TableEnd, Self::End, Self::Piece]
+            .into_iter()
+            .find(|kind| kind.number() == number)
     }
 }
 

@@ -184,12 +184,20 @@ impl<R: Read> BackupReader<R> {
                 totals.rows += u64::from(header.entries);
                 totals.bytes += raw.len() as u64;
                 self.table = Some((name, totals));
-                let block =
-                    RowBlock { file: self.name.clone(), offset: begin, table: self.table_name(), raw };
+                let block = self.row_block(begin, raw, None);
                 if block.count() != Some(header.entries) {
                     return bad(self, "the block does not contain the declared number of rows");
                 }
                 Ok(Some(Part::Rows(block)))
+            }
+            (BlockKind::Piece, Some(table)) => {
+                self.table = Some(table);
+                let large = self.read_large_row(begin, (header, raw))?;
+                if let Some((_, totals)) = &mut self.table {
+                    totals.rows += 1;
+                    totals.bytes += large.bytes;
+                }
+                Ok(Some(Part::Rows(self.row_block(begin, Vec::new(), Some(large)))))
             }
             (BlockKind::TableEnd, Some((name, totals))) => {
                 if Totals::decode(&raw) != Some(totals) {
@@ -204,6 +212,29 @@ impl<R: Read> BackupReader<R> {
             (BlockKind::End, None) => self.end(begin, &raw).map(|()| None),
             _ => bad(self, "a block has an unexpected type"),
         }
+    }
+
+    fn row_block(&self, offset: u64, raw: Vec<u8>, large: Option<LargeRow>) -> RowBlock {
+        RowBlock { file: self.name.clone(), table: self.table_name(), offset, raw, large }
+    }
+
+    /// Decodes the row whose first piece is at `begin`, reading one block at a time.
+    fn read_large_row(&mut self, begin: u64, first: (BlockHeader, Vec<u8>)) -> Result<LargeRow, BackupError> {
+        let mut bytes = 0;
+        let mut next = Ok(Some(first));
+        let row = row_image::decode_pieces(std::iter::from_fn(|| {
+            let (header, piece) = next.as_mut().ok()?.take()?;
+            if header.kind != BlockKind::Piece {
+                next = Err(self.corrupt(begin, "a row is cut off"));
+            } else if header.entries == 0 {
+                next = self.next_block().map(Some);
+            }
+            bytes += piece.len() as u64;
+            Some(piece)
+        }));
+        next?;
+        let row = row.map_err(|cause| self.corrupt(begin, &format!("a row cannot be decoded: {cause}")))?;
+        Ok(LargeRow { row, bytes })
     }
 
     fn end(&mut self, begin: u64, raw: &[u8]) -> Result<(), BackupError> {
@@ -265,7 +296,7 @@ impl<R: Read> BackupReader<R> {
                         row?;
                         summary.rows += 1;
                     }
-                    summary.raw_bytes += block.raw.len() as u64;
+                    summary.raw_bytes += block.bytes();
                 }
                 Part::TableEnd { rows } => {
                     if let Some((_, count)) = summary.tables.last_mut() {
@@ -289,23 +320,32 @@ impl<R: Read> BackupReader<R> {
     }
 }
 
-/// The rows of one block.
+/// The rows of one block, or one large row that spans several.
 #[derive(Debug)]
 pub struct RowBlock {
     file: String,
     table: Option<String>,
     offset: u64,
     raw: Vec<u8>,
+    large: Option<LargeRow>,
+}
+
+/// A row that was stored in pieces.
+#[derive(Debug)]
+struct LargeRow {
+    row: Row,
+    bytes: u64,
 }
 
 impl RowBlock {
     /// Decodes the rows, with a separate result for each.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, BackupError>> {
         let bad = |what: &str| corrupt(&self.file, self.table.clone(), self.offset, what);
-        Entries(&self.raw).map(move |entry| {
+        let small = Entries(&self.raw).map(move |entry| {
             let entry = entry.ok_or_else(|| bad("a row is cut off"))?;
             row_image::decode(entry).map_err(|cause| bad(&format!("a row cannot be decoded: {cause}")))
-        })
+        });
+        small.chain(self.large.iter().map(|large| Ok(large.row.clone())))
     }
 
     /// An error that names the position of this block.
@@ -314,7 +354,11 @@ impl RowBlock {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.raw.len() as u64
+        self.large.as_ref().map_or(self.raw.len() as u64, |large| large.bytes)
+    }
+
+    pub(crate) fn is_in_pieces(&self) -> bool {
+        self.large.is_some()
     }
 
     fn count(&self) -> Option<u32> {

@@ -209,7 +209,13 @@ impl<R: Read> Run<'_, R> {
         reopen: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
     ) -> Result<(), Stop> {
         while self.next_table().await? {}
-        forwarding::restore_on_other_nodes(reopen, (self.plan, self.homes), &mut self.restored).await
+        forwarding::restore_on_other_nodes(
+            reopen,
+            (self.plan, self.homes),
+            self.catalog.limits(),
+            &mut self.restored,
+        )
+        .await
     }
 
     /// Restores the next table of the file. Returns `false` at the end of the file.

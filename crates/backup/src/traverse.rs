@@ -126,6 +126,9 @@ pub fn rewrite<R: Read, W: Write>(
             }
             Part::Rows(block) => {
                 let Some((table, shape)) = &current else { continue };
+                // Every version that can read the original can read the copy.
+                writer.piece_bytes =
+                    block.is_in_pieces().then(|| mnemon_store::Limits::default().piece_bytes());
                 for row in checked(&block, table) {
                     for row in rewritten(table, shape, &row?, &mut records)? {
                         writer.push(&row)?;

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use mnemon_disc::fields::put_length;
+use mnemon_store::row_image::{Piece, Pieces};
 use mnemon_store::{Row, row_image};
 
 use crate::coverage::Coverage;
@@ -53,6 +54,8 @@ pub struct BackupWriter<W> {
     block: Vec<u8>,
     block_entries: u32,
     entry: Vec<u8>,
+    /// The size above which a row is written in pieces. Without it, older versions can read the backup.
+    pub(crate) piece_bytes: Option<usize>,
     number: u32,
     /// The totals of the current table.
     table: Option<Totals>,
@@ -84,6 +87,7 @@ impl<W: Write> BackupWriter<W> {
             block: Vec::with_capacity(BLOCK_BYTES + 1024),
             block_entries: 0,
             entry: Vec::new(),
+            piece_bytes: None,
             number: 0,
             table: None,
             totals: Totals::default(),
@@ -110,6 +114,11 @@ impl<W: Write> BackupWriter<W> {
     /// # Errors
     /// `Io`, also if no table was started or the row exceeds 1 GiB.
     pub fn push(&mut self, row: &Row) -> Result<(), BackupError> {
+        if let Some(piece_bytes) =
+            self.piece_bytes.filter(|bytes| row.memory() > *bytes && self.table.is_some())
+        {
+            return Pieces::new(row, piece_bytes).try_for_each(|piece| self.push_piece(&piece));
+        }
         self.entry.clear();
         self.entry = row_image::encode(row, std::mem::take(&mut self.entry))?;
         let length = u32::try_from(self.entry.len()).ok().filter(|_| self.entry.len() <= ENTRY_MAX);
@@ -124,6 +133,12 @@ impl<W: Write> BackupWriter<W> {
         self.block.extend_from_slice(&self.entry);
         self.block_entries += 1;
         if self.block.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
+    }
+
+    /// Appends the next piece of a row to the current table.
+    pub(crate) fn push_piece(&mut self, piece: &Piece) -> Result<(), BackupError> {
+        self.end_block()?;
+        self.write_rows(BlockKind::Piece, &piece.bytes, piece.is_last.into())
     }
 
     /// The totals so far, excluding the rows of the unfinished block.
@@ -169,15 +184,20 @@ impl<W: Write> BackupWriter<W> {
             return Ok(());
         }
         let block = std::mem::take(&mut self.block);
-        if let Some(table) = &mut self.table {
-            table.rows += u64::from(self.block_entries);
-            table.bytes += block.len() as u64;
-        }
         let entries = std::mem::take(&mut self.block_entries);
-        let written = self.write_block(BlockKind::Rows, &block, entries);
+        let written = self.write_rows(BlockKind::Rows, &block, entries);
         self.block = block;
         self.block.clear();
         written
+    }
+
+    /// Writes a block that counts towards the totals of the current table.
+    fn write_rows(&mut self, kind: BlockKind, raw: &[u8], entries: u32) -> Result<(), BackupError> {
+        if let Some(table) = &mut self.table {
+            table.rows += u64::from(entries);
+            table.bytes += raw.len() as u64;
+        }
+        self.write_block(kind, raw, entries)
     }
 
     fn write_block(&mut self, kind: BlockKind, raw: &[u8], entries: u32) -> Result<(), BackupError> {

@@ -17,7 +17,7 @@ pub use alter::record_change::RecordChange;
 pub use alter::settings::{Bound, Mark};
 pub use alter::storage::StorageController;
 pub use backup::bulk_load::BulkLoad;
-pub use backup::cut::{Cut, CutRows, CutTable};
+pub use backup::cut::{Cut, CutRows, CutTable, RowPart};
 pub use backup::snapshot::{CatalogSnapshot, Pages, TableSnapshot};
 pub use default_copies::{DefaultCopies, LocalKeys};
 pub use jobs::changes::TableChange;

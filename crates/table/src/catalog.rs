@@ -290,6 +290,12 @@ impl Catalog {
         self.store().now_ms()
     }
 
+    /// The sizes in which this node copies rows.
+    #[must_use]
+    pub fn limits(&self) -> &mnemon_store::Limits {
+        self.store().limits()
+    }
+
     /// Monotonic milliseconds, for deadlines and ages.
     #[must_use]
     pub fn monotonic_ms(&self) -> u64 {

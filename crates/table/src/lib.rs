@@ -42,7 +42,7 @@ mod type_faults;
 pub use admin::{
     Admin, Bound, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DefaultCopies,
     GroupAllocator, GroupPlace, LayoutChange, LocalKeys, Mark, MissingTable, Pages, RecordChange,
-    RestoreInto, RowReplacement, StorageController, TableChange, TableSnapshot,
+    RestoreInto, RowPart, RowReplacement, StorageController, TableChange, TableSnapshot,
 };
 pub use backup_handler::{
     BackupHandler, BackupRefused, BackupTaken, BackupWanted, ServingPeer, TakingBackup,

@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use mnemon_store::Limits;
+
 use super::homes::Homes;
 use super::{RestorePlan, Restored, RestoredTable, Stop};
 use crate::coverage::{ALL_TABLES, label, node_of_label, table_of_label};
@@ -19,6 +21,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) async fn restore_on_other_nodes<R: Read>(
     open: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
     (plan, homes): (&RestorePlan, &Homes),
+    limits: &Limits,
     restored: &mut Restored,
 ) -> Result<(), Stop> {
     if !homes.has_other_nodes() {
@@ -30,7 +33,7 @@ pub(super) async fn restore_on_other_nodes<R: Read>(
     for labels in labels.chunk_by(|one, next| node_of_label(one) == node_of_label(next)) {
         let Some(node) = homes.other_node(&labels[0]) else { continue };
         let stop = |cause, sealed| Stop { table: label(Some(&node.name), ALL_TABLES), cause, sealed };
-        let name = upload(&mut reader, labels, node).await.map_err(|cause| stop(cause, false))?;
+        let name = upload(&mut reader, labels, node, limits).await.map_err(|cause| stop(cause, false))?;
         let tables =
             labels.iter().map(|label| (table_of_label(label).to_owned(), plan.mode_of(label))).collect();
         let task = Task::Restore(name.clone(), RestorePlan { tables, ..RestorePlan::default() });
@@ -49,11 +52,13 @@ async fn upload(
     reader: &mut BackupReader<impl Read>,
     labels: &[String],
     node: &OtherNode,
+    limits: &Limits,
 ) -> Result<String, BackupError> {
     let name = format!("restoring-{}", names::random_text());
     let mut header = BackupHeader { id: random_id(), ..reader.header().clone() };
     header.meta.tables = labels.iter().map(|label| table_of_label(label).to_owned()).collect();
     let (mut writer, mut offset) = (BackupWriter::new(&name, Vec::new(), &header)?, 0);
+    writer.piece_bytes = limits.allowed_piece_bytes();
     for label in labels {
         loop {
             let is_wanted = reader.label() == label;

@@ -179,7 +179,9 @@ impl OperationPermit {
         }
         let (missing, created_ms) = (missing_from(&cut), cut.time_ms);
         check_complete(wanted, &missing)?;
-        let (_, written) = write_cut(cut, &self.owner.node, file, out, &self.progress).await?;
+        let (_, written) =
+            write_cut(cut, (&self.owner.node, self.owner.catalog.limits()), file, out, &self.progress)
+                .await?;
         Ok(Contents { written, missing, clock: 0, created_ms })
     }
 }

@@ -18,6 +18,9 @@ async fn small() -> (Arc<Catalog>, Vec<u8>) {
     for id in 0..20 {
         write(&table, &[Term::from(id), Term::from(format!("a name that is written often {id}"))]).await;
     }
+    // This row is written in three pieces.
+    write(&table, &[Term::from(20), Term::from("long ".repeat(60))]).await;
+    catalog.limits().set_message_bytes(16 << 10);
     let file = backup(&catalog).await;
     (catalog, file)
 }
@@ -52,7 +55,7 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
             }
         }
     }
-    assert_eq!((table.local().unwrap().size(), catalog.commits()), (20, clock));
+    assert_eq!((table.local().unwrap().size(), catalog.commits()), (21, clock));
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_control::FormatLevel;
+use mnemon_store::row_image::{Piece, Pieces};
 use mnemon_store::{ChangeTracker, Keys, Row, Scan, Snapshot, StoreError, row_image};
 use parking_lot::Mutex;
 
@@ -22,6 +23,8 @@ use crate::query::Query;
 use crate::table_version::TableVersion;
 
 const PAGE_BYTES: usize = 128 << 10;
+/// A page is smaller than `PAGE_BYTES` if a message cannot hold this many.
+const PAGES_PER_MESSAGE: usize = 16;
 /// The most pages of the table that a search examines for one page of its stream, which may therefore be empty.
 const EXAMINED_PAGES: usize = 64;
 /// How long a snapshot is kept for a reader on another node.
@@ -67,6 +70,8 @@ pub(crate) struct Sender {
     changed: Keys,
     /// Encoded bytes that did not fit in the last page.
     unsent: VecDeque<u8>,
+    /// The remaining pieces of a large row.
+    pieces: Option<Pieces>,
     /// The number of pages so far.
     pages: u32,
     last_page: Vec<u8>,
@@ -117,6 +122,7 @@ impl Sender {
             scanned,
             changed,
             unsent,
+            pieces: None,
             pages: 0,
             last_page,
             has_ended_round: false,
@@ -156,27 +162,48 @@ impl Sender {
         if let (true, Source::Live(tracker)) = (self.has_ended_round, &self.source) {
             self.changed = tracker.take();
         }
-        let mut page: Vec<u8> = self.unsent.drain(..self.unsent.len().min(PAGE_BYTES)).collect();
+        let page_bytes = PAGE_BYTES.min(table.store().limits().message_bytes() / PAGES_PER_MESSAGE);
+        let mut page: Vec<u8> = self.unsent.drain(..self.unsent.len().min(page_bytes)).collect();
         let (mut examined, mut is_finished) = (0, false);
-        while page.len() < PAGE_BYTES && examined < EXAMINED_PAGES && !is_finished {
-            if let Some(row) = self.scanned.next() {
-                page = encode(&RowChange::Put(row), page).map_err(failed)?;
+        while page.len() < page_bytes && examined < EXAMINED_PAGES && !is_finished {
+            if let Some(piece) = self.pieces.as_mut().and_then(Pieces::next) {
+                page.extend(piece.bytes);
+            } else if let Some(row) = self.scanned.next() {
+                page = self.append(&RowChange::Put(row), page, page_bytes).map_err(failed)?;
             } else if let Some(rows) = self.next_rows(table)? {
                 examined += usize::from(matches!(self.source, Source::Search(..)));
                 self.scanned = rows.into_iter();
             } else if let Some(key) = self.changed.pop_first() {
                 let row = table.copy().read_including_expired(&key).map_err(failed)?;
-                page = encode(&row.map_or(RowChange::Delete(key), RowChange::Put), page).map_err(failed)?;
+                let change = row.map_or(RowChange::Delete(key), RowChange::Put);
+                page = self.append(&change, page, page_bytes).map_err(failed)?;
             } else {
                 is_finished = true;
             }
         }
-        if page.len() > PAGE_BYTES {
-            self.unsent = page.split_off(PAGE_BYTES).into();
+        if page.len() > page_bytes {
+            self.unsent = page.split_off(page_bytes).into();
         }
         (self.has_ended_round, self.last_page) = (is_finished, page);
         self.pages += 1;
         if let Source::Live(tracker) = &self.source { tracker.check().map_err(failed) } else { Ok(()) }
+    }
+
+    /// Appends an entry to a page. Of a large row, it appends only the header, and leaves the rest in `pieces`.
+    fn append(
+        &mut self,
+        change: &RowChange,
+        mut page: Vec<u8>,
+        page_bytes: usize,
+    ) -> Result<Vec<u8>, StoreError> {
+        match change {
+            RowChange::Put(row) if row.memory() > page_bytes => {
+                page.extend((2 * row_image::length(row)).to_le_bytes());
+                self.pieces = Some(Pieces::new(row, page_bytes));
+                Ok(page)
+            }
+            _ => encode(change, page),
+        }
     }
 
     /// The next rows of the first round.
@@ -257,7 +284,7 @@ impl RowStream {
         };
         let Reply::Rows { bytes, ends_round } = reply else { return Err(reply.unexpected()) };
         (self.pages, self.has_ended_round) = (self.pages + 1, ends_round);
-        Ok(self.decoder.decode(bytes)?)
+        Ok(self.decoder.decode(bytes).await?)
     }
 
     /// The next rows of the first round, which may be none, or `None` at its end.
@@ -274,18 +301,82 @@ impl RowStream {
 pub(crate) struct PageDecoder {
     /// The start of an entry that continues in the next page.
     incomplete: Vec<u8>,
+    /// The number of bytes of a large row that are still to come.
+    missing_bytes: usize,
+    /// The pieces of that row so far. Decoding frees them one by one, so the row is never in memory twice.
+    pieces: Vec<Vec<u8>>,
+}
+
+/// The contents of a page, in order.
+#[derive(Default)]
+pub(crate) struct SplitPage {
+    /// The next piece of a large row that has started in an earlier page.
+    pub(crate) continued: Option<Piece>,
+    pub(crate) changes: Vec<RowChange>,
+    /// The first piece of a large row, unless the page ends with its header.
+    pub(crate) started: Option<Piece>,
 }
 
 impl PageDecoder {
     /// Returns the entries that this page completes.
-    pub(crate) fn decode(&mut self, bytes: Vec<u8>) -> Result<Vec<RowChange>, StoreError> {
+    pub(crate) async fn decode(&mut self, bytes: Vec<u8>) -> Result<Vec<RowChange>, StoreError> {
+        let whole_bytes_max = 2 * bytes.len();
+        let SplitPage { continued, mut changes, started } = self.split(bytes, whole_bytes_max)?;
+        if let Some(Piece { bytes, is_last }) = continued {
+            self.pieces.push(bytes);
+            if is_last {
+                let pieces = std::mem::take(&mut self.pieces);
+                let row = mnemon_platform::spawn_blocking(move || row_image::decode_pieces(pieces));
+                changes.insert(0, RowChange::Put(row.await.map_err(|_| StoreError::Closed)??));
+            }
+        }
+        self.pieces.extend(started.map(|piece| piece.bytes));
+        Ok(changes)
+    }
+
+    /// Like `decode`, but passes on the pieces of a row that is longer than `whole_bytes_max` and spans pages.
+    pub(crate) fn split(
+        &mut self,
+        mut bytes: Vec<u8>,
+        whole_bytes_max: usize,
+    ) -> Result<SplitPage, StoreError> {
+        let mut page = SplitPage::default();
+        if let taken @ 1.. = self.missing_bytes.min(bytes.len()) {
+            self.missing_bytes -= taken;
+            page.continued =
+                Some(Piece { bytes: bytes.drain(..taken).collect(), is_last: self.missing_bytes == 0 });
+        }
         self.incomplete.extend(bytes);
-        let (mut rest, mut changes) = (&self.incomplete[..], Vec::new());
+        let mut rest = &self.incomplete[..];
         while let Some(change) = decode(&mut rest)? {
-            changes.push(change);
+            page.changes.push(change);
+        }
+        if let Some((Header { length, is_deletion: false }, start)) = Header::split(rest)
+            && length > whole_bytes_max
+        {
+            self.missing_bytes = length - start.len();
+            page.started = (!start.is_empty()).then(|| Piece { bytes: start.to_vec(), is_last: false });
+            rest = &[];
         }
         self.incomplete.drain(..self.incomplete.len() - rest.len());
-        Ok(changes)
+        Ok(page)
+    }
+}
+
+/// The header of an entry.
+struct Header {
+    length: usize,
+    is_deletion: bool,
+}
+
+impl Header {
+    fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (header, rest) = bytes.split_first_chunk()?;
+        let header = u64::from_le_bytes(*header);
+        Some((
+            Self { length: usize::try_from(header / 2).unwrap_or(usize::MAX), is_deletion: header % 2 == 1 },
+            rest,
+        ))
     }
 }
 
@@ -303,12 +394,10 @@ fn encode(change: &RowChange, mut bytes: Vec<u8>) -> Result<Vec<u8>, StoreError>
 
 /// Takes the first entry from `bytes`, if it is complete.
 fn decode(bytes: &mut &[u8]) -> Result<Option<RowChange>, StoreError> {
-    let Some((header, rest)) = bytes.split_first_chunk() else { return Ok(None) };
-    let header = u64::from_le_bytes(*header);
-    let length = usize::try_from(header / 2).unwrap_or(usize::MAX);
+    let Some((Header { length, is_deletion }, rest)) = Header::split(bytes) else { return Ok(None) };
     let Some((entry, rest)) = rest.split_at_checked(length) else { return Ok(None) };
     *bytes = rest;
-    Ok(Some(if header % 2 == 1 {
+    Ok(Some(if is_deletion {
         RowChange::Delete(entry.into())
     } else {
         RowChange::Put(row_image::decode(entry)?)

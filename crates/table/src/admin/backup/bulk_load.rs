@@ -7,16 +7,17 @@
 //! valid. If an in-place load is abandoned halfway, the table keeps rejecting writes because its contents are
 //! inconsistent.
 
-mod row_ops;
+pub(in crate::admin) mod large_row;
+pub(in crate::admin) mod row_ops;
 
 use std::sync::Arc;
 
 use mnemon_store::{Check, Commit, Op, Row, SchemaChange, SchemaJob, StoreError, TableOp};
 use tokio::sync::MutexGuard;
 
-use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::ReservedName;
 use crate::admin::migration::fencing::MoveFence;
+use crate::admin::{Admin, RestoreInto};
 use crate::boxed::Boxed;
 use crate::directory::{Partitioned, database_number, definition};
 use crate::error::TableError;
@@ -24,12 +25,12 @@ use crate::router::remote::Request;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
 use crate::table::Table;
 
-pub(in crate::admin) use row_ops::put_row;
+use row_ops::{Batch, add_to_bag, delete, put};
 
 /// Maximum rows per commit.
 const BATCH_ROWS: usize = 256;
-/// Maximum bytes per commit. A commit always holds at least one row.
-const BATCH_BYTES: usize = 1 << 20;
+/// The largest row that one commit writes to a local table. An entry of the log holds 1 GiB.
+const LOCAL_ROW_BYTES_MAX: usize = 1_000 << 20;
 
 /// A bulk load in progress, which blocks other schema changes. Dropping an aside load before
 /// [`BulkLoad::finish`] leaves no trace. For in-place loads, see the module documentation.
@@ -37,7 +38,7 @@ const BATCH_BYTES: usize = 1 << 20;
 pub struct BulkLoad<'c> {
     admin: &'c Admin,
     /// The schema lock. A load that cannot conflict with a local table does not need it.
-    _changing: Option<MutexGuard<'c, ()>>,
+    changing: Option<MutexGuard<'c, ()>>,
     table: Arc<Table>,
     way: LoadMode,
     finished: bool,
@@ -67,6 +68,8 @@ enum LoadMode {
     Elsewhere {
         /// The positions of the only partitions to load, in the layout of the table's first version.
         partitions: Option<Vec<usize>>,
+        /// The rows that are too large for a commit. Clients would see their pieces, so a migration adds them at the end.
+        large_rows: Vec<Row>,
     },
 }
 
@@ -125,7 +128,7 @@ impl Admin {
         placeholder: Option<ReservedName>,
     ) -> BulkLoad<'c> {
         let way = LoadMode::Reserved { sealed: table.schema().version(), fence: None, rows, placeholder };
-        BulkLoad { admin: self, _changing: changing, table, way, finished: false }
+        BulkLoad { admin: self, changing, table, way, finished: false }
     }
 
     async fn begin_hidden_load<'c>(
@@ -166,7 +169,7 @@ impl Admin {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load = BulkLoad { admin: self, _changing: changing, table, way, finished: false };
+        let bulk_load = BulkLoad { admin: self, changing, table, way, finished: false };
         if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
@@ -193,15 +196,15 @@ impl Admin {
             }
             // A replicated table is never locked, because its group would release the lock when this node restarts.
             if table.is_remote() || table.is_shared() {
-                let way = LoadMode::Elsewhere { partitions: None };
-                return Ok(BulkLoad { admin: self, _changing: Some(changing), table, way, finished: true });
+                let way = LoadMode::Elsewhere { partitions: None, large_rows: Vec::new() };
+                return Ok(BulkLoad { admin: self, changing: Some(changing), table, way, finished: true });
             }
             // A damaged table must be cleared first.
             table.check_replaceable()?;
             let sealed = table.next_schema_version();
             let way = LoadMode::InPlace { sealed, begun: false };
             // Create the guard first, so that writes are unblocked if this future is dropped.
-            let bulk_load = BulkLoad { admin: self, _changing: Some(changing), table, way, finished: false };
+            let bulk_load = BulkLoad { admin: self, changing: Some(changing), table, way, finished: false };
             bulk_load.table.set_version(sealed, true).await?;
             Ok(bulk_load)
         })
@@ -249,7 +252,7 @@ impl<'c> BulkLoad<'c> {
             for name in if names.is_empty() { all } else { names } {
                 self.admin.reset_if_lost(name).await?;
             }
-            if let LoadMode::Elsewhere { partitions } = &mut self.way {
+            if let LoadMode::Elsewhere { partitions, .. } = &mut self.way {
                 *partitions = Some(selected).filter(|selected| !selected.is_empty());
             }
             Ok(())
@@ -257,7 +260,7 @@ impl<'c> BulkLoad<'c> {
     }
 
     fn selection(&self) -> Option<(&Partitioned, &[usize])> {
-        let LoadMode::Elsewhere { partitions: Some(selected) } = &self.way else { return None };
+        let LoadMode::Elsewhere { partitions: Some(selected), .. } = &self.way else { return None };
         Some((self.table.first_version().partitions()?, selected))
     }
 
@@ -295,18 +298,71 @@ impl<'c> BulkLoad<'c> {
         if rows.iter().any(Row::has_field_expiry) {
             self.table.require_field_expiry().await?;
         }
-        let now_ms = self.table.now_ms();
-        let (mut ops, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let (now_ms, limits) = (self.table.now_ms(), self.admin.local.store().limits());
+        let is_hidden = matches!(self.way, LoadMode::Aside { .. } | LoadMode::Reserved { .. });
+        let is_reserved = matches!(self.way, LoadMode::Reserved { .. });
+        let whole_bytes_max = if is_reserved { limits.piece_bytes() } else { LOCAL_ROW_BYTES_MAX };
+        let mut batch = Batch::new(BATCH_ROWS, limits);
         for row in rows.iter().filter(|row| !row.is_expired(now_ms)) {
-            put_row(self.table.id(), row, &mut ops);
-            count += 1;
-            bytes += row.memory();
-            if count >= BATCH_ROWS || bytes >= BATCH_BYTES {
-                self.submit(std::mem::take(&mut ops)).await?;
-                (count, bytes) = (0, 0);
+            let is_large = row.memory() > whole_bytes_max;
+            if let LoadMode::Elsewhere { large_rows, .. } = &mut self.way
+                && !limits.fits_in_commit(row)
+            {
+                large_rows.push(row.clone());
+            } else if let Some(additions) = add_to_bag(row) {
+                for op in additions {
+                    batch.push(op);
+                    // Readers see all records of a key appear at once.
+                    if is_hidden || is_large {
+                        self.write(batch.take_if_full()).await?;
+                    }
+                }
+            } else if is_large {
+                self.put_large(row).await?;
+            } else {
+                batch.push(put(row));
+            }
+            self.write(batch.take_if_full()).await?;
+        }
+        self.write(batch.take()).await
+    }
+
+    async fn put_large(&mut self, row: &Row) -> Result<(), TableError> {
+        let schema = Schema::clone(&self.table.schema());
+        for ops in large_row::commits(row, &schema, self.admin.local.store().limits()) {
+            match self.write(Some(ops)).await {
+                Err(cause) if large_row::was_evicted(&cause, &schema) => {
+                    return self.write(Some(vec![delete(row.key())])).await;
+                }
+                written => written?,
             }
         }
-        if ops.is_empty() { Ok(()) } else { self.submit(ops).await }
+        Ok(())
+    }
+
+    /// Adds the rows that [`put`](Self::put) has set aside.
+    async fn add_large_rows(&mut self) -> Result<(), TableError> {
+        let LoadMode::Elsewhere { large_rows, .. } = &mut self.way else { return Ok(()) };
+        let rows = std::mem::take(large_rows);
+        if rows.is_empty() {
+            return Ok(());
+        }
+        drop(self.changing.take());
+        let schema = Schema::clone(&self.table.schema());
+        if let Some(replacement) = self.admin.replace_rows(&schema, RestoreInto::PresentRows).await? {
+            replacement.put(rows).await;
+            return replacement.finish().await;
+        }
+        // The table cannot migrate, so each row must fit in a commit of its own.
+        for row in &rows {
+            self.write(Some(add_to_bag(row).map_or_else(|| vec![put(row)], Vec::from_iter))).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, ops: Option<Vec<Op<'_>>>) -> Result<(), TableError> {
+        let (Some(ops), table) = (ops, self.table.id()) else { return Ok(()) };
+        self.submit(Vec::from_iter(ops.into_iter().map(|op| TableOp { table, op }))).await
     }
 
     pub(in crate::admin) async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
@@ -352,6 +408,7 @@ impl<'c> BulkLoad<'c> {
     /// writes. After `OutcomeUnknown`, the load may have completed.
     pub fn finish(mut self) -> Boxed<'c, Arc<Table>> {
         Box::pin(async move {
+            self.add_large_rows().await?;
             if let LoadMode::Reserved { .. } = self.way
                 && let Some(group) = self.admin.router.group_of_id(self.table.id())
             {

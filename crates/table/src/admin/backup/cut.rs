@@ -32,7 +32,7 @@ use crate::schema::Schema;
 use message::{Captured, Wanted};
 use participant::Participant;
 
-pub use rows::CutRows;
+pub use rows::{CutRows, RowPart};
 
 /// How long new attempts are started. This covers an election.
 const RETRY_FOR: Duration = Duration::from_secs(15);

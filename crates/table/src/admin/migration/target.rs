@@ -1,27 +1,26 @@
 //! Writes rows to the target of a migration, in commits of bounded size.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
-use mnemon_store::collection::End;
-use mnemon_store::op::ListStep;
-use mnemon_store::{Cause, Commit, Expiry, Op, Row, TableOp, When, row_image};
+use mnemon_store::{Commit, Op, Row, TableOp};
 
 use super::fencing::MoveFence;
 use super::staging::Staging;
 use crate::admin::Admin;
-use crate::admin::backup::bulk_load::{BulkLoad, put_row};
+use crate::admin::backup::bulk_load::row_ops::{Batch, add_to_bag, delete, put};
+use crate::admin::backup::bulk_load::{BulkLoad, large_row};
 use crate::admin::lifecycle::partitions::NewPartitions;
 use crate::error::TableError;
 use crate::router::partitioned::split_commit;
 use crate::router::remote::{Request, StagingStep};
 use crate::router::row_stream::RowChange;
+use crate::schema::Schema;
 use crate::table::Table;
 
 /// Maximum rows per commit. The other tables of the target's group wait while it is applied.
 const BATCH_ROWS: usize = 1_024;
-/// The size at which a commit is full. A larger row is written in chunks of this size.
-const BATCH_BYTES: usize = 512 << 10;
 
 /// The new rows of a table, which no client can see before the switch.
 pub(in crate::admin) enum Target<'c> {
@@ -54,34 +53,37 @@ impl Target<'_> {
         if let Self::Partitions(partitions) = self {
             changes.iter().for_each(|change| partitions.duplicates.record(change));
         }
-        let (mut ops, mut bytes) = (Vec::new(), 0);
+        let limits = source.store().limits();
+        let mut batch = Batch::new(BATCH_ROWS, limits);
         for change in changes {
-            let (op, size) = match change {
-                RowChange::Put(row) if row.memory() > BATCH_BYTES => {
-                    self.write_in_chunks(source, row).await?;
-                    continue;
+            match change {
+                RowChange::Put(row) if row.memory() > limits.piece_bytes() => {
+                    self.put_large(source, row).await?
                 }
-                RowChange::Put(row) => (put(row), row.memory()),
-                RowChange::Delete(key) => (delete(key), key.len()),
-            };
-            ops.push(op);
-            bytes += size;
-            if ops.len() == BATCH_ROWS || bytes >= BATCH_BYTES {
-                self.commit(source, std::mem::take(&mut ops)).await?;
-                bytes = 0;
+                RowChange::Put(row) => batch.push(put(row)),
+                RowChange::Delete(key) => batch.push(delete(key)),
+            }
+            if let Some(ops) = batch.take_if_full() {
+                self.commit(source, ops).await?;
             }
         }
-        if ops.is_empty() { Ok(()) } else { self.commit(source, ops).await }
+        let Some(ops) = batch.take() else { return Ok(()) };
+        self.commit(source, ops).await
+    }
+
+    /// The schema of the new rows, unless they are staged.
+    fn schema(&self) -> Option<Arc<Schema>> {
+        match self {
+            Self::Table(load) => Some(load.table().schema().clone()),
+            Self::Partitions(partitions) => Some(partitions.schema.clone()),
+            Self::Staged(_) => None,
+        }
     }
 
     /// Rejects rows that a disk-only replica of the target could not store.
     fn check_lengths(&self, changes: &[RowChange]) -> Result<(), TableError> {
-        let schema = match self {
-            Self::Table(load) => load.table().schema().clone(),
-            Self::Partitions(partitions) => partitions.schema.clone(),
-            // Transformed and restored records have been checked against the schema.
-            Self::Staged(_) => return Ok(()),
-        };
+        // Staged records were transformed or restored, and so have been checked against the schema.
+        let Some(schema) = self.schema() else { return Ok(()) };
         changes.iter().try_for_each(|change| match change {
             RowChange::Put(row) if schema.has_disc_only_replica() => schema.check_row_lengths(row),
             _ => Ok(()),
@@ -90,28 +92,26 @@ impl Target<'_> {
 
     /// Merges bag rows with the target's rows of the same keys.
     pub(super) async fn add_to_bags(&mut self, source: &Table, rows: &[Row]) -> Result<(), TableError> {
-        let mut ops = Vec::new();
-        rows.iter().for_each(|row| put_row(source.id(), row, &mut ops));
-        for batch in ops.chunks(BATCH_ROWS) {
-            self.commit(source, batch.iter().map(|put| put.op.clone()).collect()).await?;
+        let mut batch = Batch::new(BATCH_ROWS, source.store().limits());
+        for row in rows {
+            let additions = add_to_bag(row).unwrap_or_else(|| Box::new(std::iter::once(put(row))));
+            for op in additions {
+                batch.push(op);
+                if let Some(ops) = batch.take_if_full() {
+                    self.commit(source, ops).await?;
+                }
+            }
         }
-        Ok(())
+        let Some(ops) = batch.take() else { return Ok(()) };
+        self.commit(source, ops).await
     }
 
-    /// Collects a row's image in a list under its key, and then turns the list into the row.
-    async fn write_in_chunks(&mut self, source: &Table, row: &Row) -> Result<(), TableError> {
-        let (key, image) = (row.key(), row_image::encode(row, Vec::new())?);
-        let (mut ops, mut chunks) = (vec![delete(key)], image.chunks(BATCH_BYTES));
-        while let Some(chunk) = chunks.next() {
-            let step = ListStep::Push { end: End::Last, elements: vec![chunk.into()], when: When::Always };
-            ops.push(Op::ChangeList { key: key.into(), step });
-            if chunks.len() == 0 {
-                ops.push(Op::Assemble { key: key.into(), length: image.len() as u64 });
-            }
-            match self.commit(source, std::mem::take(&mut ops)).await {
-                // A bounded partition has evicted the first chunks, so the row counts as evicted.
-                Err(TableError::Refused { .. }) if source.schema().copy_spec().is_bounded() => {
-                    return self.commit(source, vec![delete(key)]).await;
+    async fn put_large(&mut self, source: &Table, row: &Row) -> Result<(), TableError> {
+        let schema = self.schema().unwrap_or_else(|| source.schema().clone());
+        for ops in large_row::commits(row, &schema, source.store().limits()) {
+            match self.commit(source, ops).await {
+                Err(cause) if large_row::was_evicted(&cause, &schema) => {
+                    return self.commit(source, vec![delete(row.key())]).await;
                 }
                 committed => committed?,
             }
@@ -160,16 +160,4 @@ impl Target<'_> {
             Self::Staged(staging) => staging.run(StagingStep::Switch).await,
         }
     }
-}
-
-fn put(row: &Row) -> Op<'_> {
-    let (key, expiry) = (row.key().into(), row.expires_at().map_or(Expiry::Never, Expiry::At));
-    match row.as_collection() {
-        Some(collection) => Op::PutCollection { key, collection: collection.clone(), expiry },
-        None => Op::Put { key, body: row.body().into(), expiry, when: When::Always, over_bytes_only: false },
-    }
-}
-
-fn delete(key: &[u8]) -> Op<'_> {
-    Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
 }

@@ -1,12 +1,13 @@
 //! Reads the rows of a cut's table from the nodes that have its pieces.
 
+use mnemon_store::row_image::Piece;
 use mnemon_store::{Row, StoreError};
 use tokio::task::JoinHandle;
 
 use super::CutTable;
 use super::message::Page;
 use crate::error::TableError;
-use crate::router::row_stream::{PageDecoder, RowChange};
+use crate::router::row_stream::{PageDecoder, RowChange, SplitPage};
 
 /// The rows of a [`CutTable`]. One page is fetched ahead of the reader.
 pub struct CutRows {
@@ -14,6 +15,15 @@ pub struct CutRows {
     table: CutTable,
     decoder: PageDecoder,
     next: Option<JoinHandle<Result<Page, TableError>>>,
+}
+
+/// A row, or a piece of a large row. The pieces of a row are consecutive.
+#[derive(Debug)]
+pub enum RowPart {
+    /// A whole row.
+    Row(Row),
+    /// A piece of a row's image.
+    Piece(Piece),
 }
 
 impl CutTable {
@@ -35,12 +45,30 @@ impl CutRows {
     /// # Errors
     /// `NoQuorum` if a node is lost; `SnapshotExpired`.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Row>>, TableError> {
+        let Some(bytes) = self.next_bytes().await? else { return Ok(None) };
+        Ok(Some(self.decoder.decode(bytes).await?.into_iter().filter_map(RowChange::into_row).collect()))
+    }
+
+    /// Like [`next_page`](Self::next_page), but does not decode the rows above `whole_bytes_max` that span pages. A
+    /// reader must use only one of the two methods.
+    ///
+    /// # Errors
+    /// Same as `next_page`.
+    pub async fn next_parts(&mut self, whole_bytes_max: usize) -> Result<Option<Vec<RowPart>>, TableError> {
+        let Some(bytes) = self.next_bytes().await? else { return Ok(None) };
+        let SplitPage { continued, changes, started } = self.decoder.split(bytes, whole_bytes_max)?;
+        let rows = changes.into_iter().filter_map(RowChange::into_row).map(RowPart::Row);
+        let [continued, started] = [continued, started].map(|piece| piece.map(RowPart::Piece));
+        Ok(Some(continued.into_iter().chain(rows).chain(started).collect()))
+    }
+
+    async fn next_bytes(&mut self) -> Result<Option<Vec<u8>>, TableError> {
         let Some(next) = self.next.take() else { return Ok(None) };
         let Page { bytes, is_last } = next.await.map_err(|_| StoreError::Closed)??;
         if is_last {
             self.table.pieces.pop();
         }
         self.next = self.table.fetch();
-        Ok(Some(self.decoder.decode(bytes)?.into_iter().filter_map(RowChange::into_row).collect()))
+        Ok(Some(bytes))
     }
 }
