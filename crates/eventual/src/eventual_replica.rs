@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use crate::hybrid_clock::HybridClock;
 use crate::peers::Peers;
+use crate::pieces::Transfers;
 use crate::table::{LocalWrite, Locked, PARTITION_SHARDS, SHARDS, Shard, Table};
 use crate::writing::{Before, check};
 
@@ -51,6 +52,7 @@ pub struct EventualReplica {
     /// Whether the cluster time is still unknown. Until it is known, the store uses this node's own clock,
     /// whose time must not advance the hybrid clock.
     pub(crate) awaits_time: AtomicBool,
+    pub(crate) transfers: Transfers,
 }
 
 impl EventualReplica {
@@ -71,6 +73,7 @@ impl EventualReplica {
             collecting: Mutex::default(),
             pauses: AtomicUsize::new(0),
             awaits_time: AtomicBool::new(false),
+            transfers: Transfers::default(),
         }
     }
 

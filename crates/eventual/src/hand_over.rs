@@ -74,7 +74,10 @@ impl HandOver {
     /// Whether a message belongs to a hand-over, the only kind that a removed replica may send.
     #[must_use]
     pub fn is_message(message: &[u8]) -> bool {
-        matches!(postcard::take_from_bytes(message), Ok((Message::HandOver(_), _)))
+        matches!(
+            postcard::take_from_bytes(message),
+            Ok((Message::HandOver(_) | Message::Piece { is_hand_over: true, .. }, _))
+        )
     }
 }
 

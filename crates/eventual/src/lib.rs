@@ -8,7 +8,7 @@
 //! their order.
 //!
 //! The rows are held in memory. The caller provides the transport: [`EventualReplica::next_message_for`] and
-//! [`Repair`] produce messages, and [`EventualReplica::answer`] handles them.
+//! [`Repair`] produce messages, [`EventualReplica::exchange`] sends them, and [`EventualReplica::answer`] handles them.
 //!
 //! Invariant: a tombstone is purged only when all nodes have it and all earlier writes, so deleted data never
 //! reappears. A cache may drop tombstones sooner, and then rejects the data that they could have deleted (`horizon`).
@@ -30,6 +30,7 @@ mod messages;
 mod mode;
 mod pausing;
 mod peers;
+mod pieces;
 mod queued_key;
 mod received;
 mod repair;

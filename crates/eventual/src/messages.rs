@@ -12,6 +12,7 @@ use crate::hybrid_clock::HybridTimestamp;
 use crate::merging::{Merged, Origin};
 use crate::mode::{MAX_INLINE_BYTES, Mode, WouldBlock};
 use crate::peers::{MergePermit, View};
+use crate::pieces::Piece;
 use crate::repair::{Digests, Page, PageRequest};
 
 /// Maximum number of writes considered for one message.
@@ -37,6 +38,16 @@ pub(crate) enum Message {
     HandOver(HybridTimestamp),
     /// Asks whether the receiver has loaded the sender's rows.
     HasRows,
+    /// A piece of a long message, from level 19.
+    Piece {
+        piece: Piece,
+        is_hand_over: bool,
+    },
+    /// Asks for the next piece of a long reply.
+    NextPiece {
+        digest: u64,
+        offset: usize,
+    },
 }
 
 /// The header of a batch of writes.
@@ -96,6 +107,10 @@ pub(crate) enum Answer {
     /// The hand-over was applied. The receiver already had all of the sender's writes up to this time.
     Taken(HybridTimestamp),
     HasRows(bool),
+    /// A piece of a long reply, from level 19.
+    Piece(Piece),
+    /// A piece of a message was stored, and the next one may follow.
+    PieceTaken,
 }
 
 /// The outcome of sending a batch.
@@ -237,6 +252,8 @@ impl EventualReplica {
     /// Handles a message from another node and returns the reply.
     #[must_use]
     pub fn answer(&self, from: u64, message: &[u8]) -> Vec<u8> {
+        let or_unknown =
+            |answer: Option<Vec<u8>>| answer.unwrap_or_else(|| append(&Answer::Unknown, Vec::new()));
         let answer = match postcard::take_from_bytes(message) {
             Ok((Message::News(header), items)) => match self.accept_batch(from, header) {
                 Ok(batch) => self.finish_batch(&batch, items),
@@ -247,7 +264,17 @@ impl EventualReplica {
                 let horizons = self.horizons();
                 return horizons.append_to(append(&Answer::Digests(self.digests()), Vec::new()));
             }
-            Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
+            Ok((Message::Page(asked), _)) => {
+                return or_unknown(
+                    self.start_reply(from, append(&Answer::Page(self.page(&asked)), Vec::new())),
+                );
+            }
+            Ok((Message::NextPiece { digest, offset }, _)) => {
+                return or_unknown(self.piece_of_reply(from, digest, offset));
+            }
+            Ok((Message::Piece { piece, is_hand_over }, bytes)) => {
+                return or_unknown(self.receive_piece(from, piece, bytes, is_hand_over));
+            }
             Ok((Message::HandOver(now), items)) => self.apply_hand_over(from, now, items),
             Ok((Message::HasRows, _)) => Answer::HasRows(!self.incomplete().contains(&from)),
             Err(_) => Answer::Unknown,
@@ -323,6 +350,7 @@ impl EventualReplica {
         let limit = self.collect();
         let global_watermark = if self.peers.are_any() { self.peers.global_watermark() } else { limit };
         self.record_received();
+        self.transfers.remove_idle(self.store.monotonic_ms());
         for table in self.tables.load_full().values() {
             if table.has_gone() {
                 table.purge_tombstones(global_watermark, |_| true);

@@ -289,7 +289,10 @@ impl Repair {
     /// Whether a message is a repair request, which is read-only for the receiver.
     #[must_use]
     pub fn is_request(message: &[u8]) -> bool {
-        matches!(postcard::take_from_bytes(message), Ok((Message::Digests | Message::Page(_), _)))
+        matches!(
+            postcard::take_from_bytes(message),
+            Ok((Message::Digests | Message::Page(_) | Message::NextPiece { .. }, _))
+        )
     }
 
     /// The peer that is queried.

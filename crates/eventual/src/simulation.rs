@@ -8,6 +8,7 @@ mod inline;
 mod last_write;
 mod leases;
 mod leaving;
+mod pieces;
 mod removal;
 
 use std::collections::BTreeMap;

@@ -84,14 +84,14 @@ pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
     ask: impl Fn(Vec<u8>) -> F,
 ) -> BatchOutcome {
     loop {
-        let replica = replica.clone();
-        let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
-        else {
+        let own = replica.clone();
+        let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&own), writes)).await else {
             return BatchOutcome::Unknown;
         };
         let Some(message) = message else { return BatchOutcome::Taken };
         writes = rest;
-        let outcome = ask(message).await.map_or(BatchOutcome::Unknown, |answer| writes.take_answer(&answer));
+        let answer = replica.exchange(message, &ask).await;
+        let outcome = answer.map_or(BatchOutcome::Unknown, |answer| writes.take_answer(&answer));
         if outcome != BatchOutcome::Taken {
             return outcome;
         }

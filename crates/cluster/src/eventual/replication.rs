@@ -167,7 +167,8 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
             continue;
         };
         last_sent_at = Instant::now();
-        match route.ask(&to, message).await.map(|answer| replica.process_reply(to.id, &answer)) {
+        let answer = replica.exchange(message, |request| route.ask(&to, request)).await;
+        match answer.map(|answer| replica.process_reply(to.id, &answer)) {
             Some(BatchOutcome::Taken) if route.partition.is_some() => next_tick(&route).await,
             Some(BatchOutcome::Taken) => {}
             Some(BatchOutcome::Ahead(by_ms)) => {
@@ -215,7 +216,9 @@ async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watc
 async fn repair(route: &Route, replica: &Arc<EventualReplica>, from: &Remote) {
     let mut repair = replica.repair_from(from.id);
     while let Some(request) = repair.request() {
-        let Some(answer) = route.ask(from, request).await else { return };
+        let Some(answer) = replica.exchange(request, |request| route.ask(from, request)).await else {
+            return;
+        };
         let replica = replica.clone();
         let taken = spawn_blocking(move || {
             let is_fine = repair.take(&replica, &answer);
