@@ -17,6 +17,7 @@ mod imports;
 mod indexes;
 mod interruptions;
 mod joins;
+mod large_rows;
 mod late;
 mod layout;
 mod lifecycle;
