@@ -29,7 +29,7 @@ async fn rows(node: &Node) -> Rows {
     all
 }
 
-async fn records(table: &Table) -> Vec<String> {
+pub(crate) async fn records(table: &Table) -> Vec<String> {
     let folded = table.fold(Vec::new(), |mut records, record| {
         records.push(format!("{record:?}"));
         records

@@ -8,6 +8,7 @@ mod crashes;
 mod damage;
 mod disc_only;
 mod disc_only_backups;
+mod failed_starts;
 mod held;
 mod identity;
 mod killing;
