@@ -18,6 +18,11 @@ pub(crate) struct Repair {
     /// Reports what is intact and what would be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
+
+    /// Salvages the damaged replica of this group, because no other node has an intact one. The other replicas are
+    /// discarded. For the main group, 0, the other nodes are removed from the cluster.
+    #[arg(long, value_name = "GROUP")]
+    last_replica: Vec<u32>,
 }
 
 /// Checks the directory, repairs it unless this is a dry run, and prints a report. The exit status is 0 if
@@ -26,7 +31,7 @@ pub(crate) struct Repair {
 /// # Errors
 /// `Node` if a node is using the directory or the disk fails.
 pub(crate) fn run(repair: &Repair) -> Result<ExitCode, CliError> {
-    let report = mnemon_node::repair(&repair.directory, repair.dry_run)?;
+    let report = mnemon_node::repair_last_replicas(&repair.directory, repair.dry_run, &repair.last_replica)?;
     print(&report.to_string());
-    Ok(ExitCode::from(u8::from(!report.is_intact() && report.aside.is_none())))
+    Ok(ExitCode::from(u8::from(report.is_still_damaged())))
 }

@@ -9,6 +9,7 @@
 
 mod error;
 mod front_ends;
+mod salvage;
 mod settings;
 #[cfg(not(feature = "replication"))]
 mod standalone;
@@ -38,6 +39,7 @@ pub use error::Error;
 #[cfg(feature = "api")]
 pub use front_ends::OperatorServer;
 pub use front_ends::{ClientAddress, ClientServer, NodeReport, SentinelNodes};
+pub use salvage::{inspect_replica, replica_directories, salvage_replica};
 pub use settings::{ClusterSettings, LocalNode, multicast_group};
 #[cfg(not(feature = "replication"))]
 pub use standalone::{Cluster, ClusterStatus};

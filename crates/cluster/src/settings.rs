@@ -11,6 +11,8 @@ use mnemon_table::schema::Placement;
 
 /// The part of the data directory that belongs to the cluster.
 pub(crate) const DIRECTORY: &str = "cluster";
+/// The subdirectory of the cluster directory that holds the data groups.
+pub(crate) const GROUPS_DIRECTORY: &str = "groups";
 /// The error for starting a cluster member as a standalone node.
 pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory belongs to a member of a cluster; start the node with its cluster address, \
  using `NodeBuilder::cluster` (flag: --cluster)";

@@ -1,6 +1,7 @@
 //! The node's data directory: recovery at startup, checkpoints, and clean shutdown.
 
 mod crashes;
+pub(crate) mod losses;
 mod rows;
 mod statistics;
 

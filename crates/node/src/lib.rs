@@ -72,4 +72,5 @@ pub use mnemon_store::Durability;
 pub use mnemon_table::TableError;
 pub use mnemon_table::schema::{Storage, parse_durability};
 pub use node::Node;
-pub use repair::{RepairReport, TableReport, repair};
+pub use repair::replicas::{Remedy, ReplicaReport};
+pub use repair::{RepairReport, TableReport, repair, repair_last_replicas};

@@ -288,7 +288,7 @@ impl MonitoredNode for NodeMonitor {
         self.cluster
             .iter()
             .flat_map(ClusterStatus::alarms)
-            .chain(self.disc.as_ref().and_then(|disc| disc.crashes.alarm()))
+            .chain(self.disc.iter().flat_map(|disc| disc.crashes.alarms()))
             .chain(application::alarms(&self.system, &self.catalog))
             .collect()
     }

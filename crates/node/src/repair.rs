@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "repairs run outside of a node")]
 
 mod exchange;
+pub(crate) mod replicas;
 
 use std::fmt;
 use std::fs;
@@ -17,17 +18,20 @@ use std::time::Duration;
 
 use mnemon_disc::rows::{LsmTrees, ROWS_DIRECTORY};
 use mnemon_disc::time::SystemMonotonicClock;
-use mnemon_disc::{DataDirectory, DirectoryReport, Disc, DiscError, FileReport, FsDisc, LogConfig, Salvage};
+use mnemon_disc::{
+    DataDirectory, DirectoryReport, Disc, DiscError, FileReport, FsDisc, LogConfig, Salvage, volume,
+};
 use mnemon_store::{Salvaged, Store, StoreConfig, SystemClock};
 use mnemon_table::schema::Schema;
 
+use crate::disc::losses::record_repair;
 use crate::error::NodeError;
+use exchange::{Exchange, Layout};
+use replicas::ReplicaReport;
 
 /// Cache size for disk-only tables.
 const ROWS_CACHE_BYTES: u64 = 32 << 20;
 const ROWS_PENDING_BYTES: usize = 32 << 20;
-/// The subdirectory in which the new data directory is built.
-const DRAFT: &str = "repair.draft";
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
 
 /// The contents of a data directory, and how much of it a repair preserves.
@@ -45,6 +49,8 @@ pub struct RepairReport {
     pub log_damage: Option<String>,
     /// Where the broken files are now; `None` when nothing was changed.
     pub aside: Option<PathBuf>,
+    /// The replicas of a cluster node. The other fields describe its local tables.
+    pub replicas: Vec<ReplicaReport>,
 }
 
 /// A table in a [`RepairReport`].
@@ -64,6 +70,17 @@ impl RepairReport {
     /// Whether no damage was found.
     #[must_use]
     pub fn is_intact(&self) -> bool {
+        self.are_own_files_intact() && self.replicas.iter().all(|replica| replica.contents.is_intact())
+    }
+
+    /// Whether damage was found that has not been repaired.
+    #[must_use]
+    pub fn is_still_damaged(&self) -> bool {
+        !self.are_own_files_intact() && self.aside.is_none()
+            || self.replicas.iter().any(|replica| replica.contents.is_still_damaged())
+    }
+
+    fn are_own_files_intact(&self) -> bool {
         self.directory_report.is_intact()
             && self.log_damage.is_none()
             && self.tables.iter().all(|table| table.damage.is_empty())
@@ -72,38 +89,66 @@ impl RepairReport {
 
 /// Checks a data directory and, unless `dry_run` is set, rebuilds it from the intact data. The damaged files
 /// are moved to a subdirectory `broken-N`. An intact directory is not changed. The node must be stopped. Like
-/// a node, this reads all data into memory.
+/// a node, this reads all data into memory. A replica is rebuilt only if no other node can have a copy.
 ///
 /// # Errors
 /// `Data`: the directory is in use or is not a data directory, or an I/O error occurred. Without `dry_run`,
 /// the files may then be partly replaced; the message says where they are.
 pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
+    repair_last_replicas(path, dry_run, &[])
+}
+
+/// Like [`repair`], for an operator who knows that no other node has an intact replica of these `groups`. A damaged
+/// replica of one of them is rebuilt as the group's only member. The main group is 0; rebuilding it removes all other
+/// nodes from the cluster.
+///
+/// # Errors
+/// Same as [`repair`], and `Data` if the node has no replica of one of the groups.
+pub fn repair_last_replicas(path: &Path, dry_run: bool, groups: &[u32]) -> Result<RepairReport, NodeError> {
     if !path.is_dir() {
         return Err(NodeError::Data(format!("{} is not a directory", path.display())));
     }
     let disc: Arc<dyn Disc> = Arc::new(FsDisc::open(path).map_err(data)?);
-    let draft = path.join(DRAFT);
-    if !dry_run {
-        exchange::resume_interrupted(path, &draft)?;
+    let stored = mnemon_cluster::replica_directories(path);
+    if let Some(group) = groups.iter().find(|group| !stored.contains_key(group)) {
+        return Err(NodeError::Data(format!("{} has no replica of group {group}", path.display())));
     }
-    let directory_report = DirectoryReport::of(&*disc).map_err(data)?;
+    let local = repair_local_tables(path, &disc, dry_run)?;
+    Ok(RepairReport { replicas: replicas::repair_all(path, dry_run, groups)?, ..local })
+}
+
+fn repair_local_tables(path: &Path, disc: &Arc<dyn Disc>, dry_run: bool) -> Result<RepairReport, NodeError> {
+    let exchange = Exchange::new(path, Layout::LocalTables);
+    if !dry_run {
+        exchange.resume_interrupted()?;
+    }
+    let directory_report = DirectoryReport::of(&**disc).map_err(data)?;
     let salvage = Salvage::of(disc.clone()).map_err(data)?;
     let store = Store::new(StoreConfig::new(Box::new(SystemClock)));
     let rows = path.join(ROWS_DIRECTORY);
+    // The node would delete the trees that the new manifest does not list.
+    let unlisted_trees = (salvage.has_lost_manifest() && rows.exists())
+        .then(|| if dry_run { Ok(rows.clone()) } else { volume::move_aside(&rows).map_err(data) })
+        .transpose()?;
     let trees = Arc::new(LsmTrees::new(&rows, ROWS_CACHE_BYTES).without_cleanup());
     // A dry run must never flush.
     store.set_row_trees(trees, if dry_run { usize::MAX } else { ROWS_PENDING_BYTES });
     let salvaged = store.salvage(&salvage).map_err(NodeError::from_store_error)?;
     let mut report = report(directory_report, &salvaged);
+    report.tables.extend(unlisted_trees.map(|kept| TableReport {
+        name: "(disk-only)".to_owned(),
+        rows: 0,
+        lost_rows: None,
+        damage: vec![format!("only the manifest identifies the trees in {}", kept.display())],
+    }));
     if dry_run || report.is_intact() {
         return Ok(report);
     }
-    if draft.exists() {
-        // Left behind by a repair that was interrupted before it took effect.
-        fs::remove_dir_all(&draft).map_err(failed("remove", &draft))?;
-    }
-    write(&draft, &salvage, store)?;
-    let aside = exchange::begin(path, &draft)?;
+    write(exchange.empty_draft()?, &salvage, store)?;
+    let has_lost_rows = |table: &&TableReport| report.log_damage.is_some() || !table.damage.is_empty();
+    record_repair(path, report.tables.iter().filter(has_lost_rows).map(|table| table.name.clone()))
+        .map_err(data)?;
+    let aside = exchange.begin()?;
     for (table, generation) in &salvaged.broken_rows {
         let name = format!("{}.{generation}", table.0);
         let (from, to) = (rows.join(&name), aside.join(format!("{ROWS_DIRECTORY}-{name}")));
@@ -148,6 +193,7 @@ fn report(directory_report: DirectoryReport, salvaged: &Salvaged) -> RepairRepor
         entries_behind,
         log_damage,
         aside: None,
+        replicas: Vec::new(),
     }
 }
 
@@ -187,6 +233,23 @@ fn data(cause: DiscError) -> NodeError {
 
 impl fmt::Display for RepairReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_details(f)?;
+        if !self.are_own_files_intact() {
+            self.write_outcome(f)?;
+        }
+        self.replicas.iter().try_for_each(|replica| write!(f, "{replica}"))?;
+        match (self.is_intact(), self.replicas.is_empty(), self.is_still_damaged()) {
+            (true, ..) => writeln!(f, "intact: there is nothing to repair"),
+            (false, true, _) => Ok(()),
+            (false, false, true) => writeln!(f, "\nDAMAGED: see above"),
+            (false, false, false) => writeln!(f, "\nrepaired"),
+        }
+    }
+}
+
+impl RepairReport {
+    /// Describes the files, the tables and the log.
+    fn write_details(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.directory_report)?;
         let is_of_account = |table: &&TableReport| table.rows > 0 || !table.damage.is_empty();
         let empty = self.tables.iter().filter(|table| !is_of_account(table)).count();
@@ -210,10 +273,14 @@ impl fmt::Display for RepairReport {
                 "  {damage}\n  all later commits are LOST ({behind} readable entries follow the damage)"
             )?;
         }
-        match (&self.aside, self.is_intact()) {
-            (Some(aside), _) => writeln!(f, "repaired; the broken files are in {}", aside.display()),
-            (None, true) => writeln!(f, "intact: there is nothing to repair"),
-            (None, false) => writeln!(
+        Ok(())
+    }
+
+    /// Says what has happened to damaged files, or what a repair would do.
+    fn write_outcome(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.aside {
+            Some(aside) => writeln!(f, "repaired; the broken files are in {}", aside.display()),
+            None => writeln!(
                 f,
                 "DAMAGED: run without --dry-run to keep the intact data and discard what is marked LOST"
             ),

@@ -34,7 +34,7 @@ pub(crate) use reading::JournalRead;
 use reading::Marks;
 
 /// The group's entries in the log of its directory.
-const STREAM: StreamId = match StreamId::new(2) {
+pub(crate) const STREAM: StreamId = match StreamId::new(2) {
     Some(stream) => stream,
     None => StreamId::LOCAL,
 };
@@ -44,12 +44,12 @@ const SNAPSHOT_RESERVE_BYTES: u64 = 256 << 10;
 
 /// The on-disk form of a record.
 #[derive(Serialize, Deserialize)]
-struct LogRecord<'a> {
+pub(crate) struct LogRecord<'a> {
     /// The `SnapshotMeta::age` of the snapshot that this record follows.
-    age: u64,
-    hard: HardStateRecord,
+    pub(crate) age: u64,
+    pub(crate) hard: HardStateRecord,
     #[serde(borrow)]
-    entries: Vec<LogEntry<'a>>,
+    pub(crate) entries: Vec<LogEntry<'a>>,
 }
 
 /// The start number of a RAM member. A disk member's numbers are higher, because it may have begun as a RAM learner.

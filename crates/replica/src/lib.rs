@@ -42,6 +42,7 @@ mod reads;
 mod registry;
 mod reservations;
 mod retention;
+mod salvage;
 mod shared;
 #[cfg(test)]
 mod simulation;
@@ -78,6 +79,7 @@ pub use placement::Placed;
 pub use quarantine::KnownDamage;
 pub use raft_replica::RaftReplica;
 pub use registry::{Registration, RegistryChange, ReplicaPhase, ReplicaRegistry};
+pub use salvage::{inspect_replica, salvage_replica};
 pub use statistics::FollowerLag;
 pub use survivors::{LogSummary, Survivors};
 pub use timing::Timing;

@@ -48,7 +48,7 @@ pub(crate) struct StateMachine {
     reshaped_at: BTreeMap<TableId, u64>,
     /// Tables that refuse ordinary writes, each with the owner of the lock.
     sealed: BTreeMap<TableId, Proposer>,
-    names: BTreeMap<String, TableId>,
+    pub(crate) names: BTreeMap<String, TableId>,
     pub(crate) reserved: BTreeMap<TableId, Reservation>,
     tables_made: u32,
     pub(crate) members: BTreeMap<u64, Member>,

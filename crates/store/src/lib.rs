@@ -134,7 +134,9 @@ pub use overlay::{Overlay, OverlayEntry};
 pub use precondition::Precondition;
 pub use read_hints::{ReadHints, ReadKeys};
 pub use record_shape::RecordShape;
-pub use recovery::{LoadFailure, LoadProgress, Loading, Recovered, Salvaged, SalvagedTable, StopLoading};
+pub use recovery::{
+    DamagedSnapshot, LoadFailure, LoadProgress, Loading, Recovered, Salvaged, SalvagedTable, StopLoading,
+};
 pub use replica::{CommitResult, LocalReplica, OpResult, Replica, SchemaChange, Unsynced};
 pub use retired_rows::RetiredRows;
 pub use row::{Row, Value};

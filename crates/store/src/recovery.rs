@@ -7,6 +7,7 @@
 mod loading;
 mod reapply;
 mod salvage;
+mod snapshot_salvage;
 mod swap;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -20,6 +21,7 @@ use mnemon_disc::{DataDirectory, DiscError, LogConfig, StreamId};
 pub(crate) use loading::TableLoad;
 pub use loading::{LoadFailure, LoadProgress, Loading, StopLoading};
 pub use salvage::{Salvaged, SalvagedTable};
+pub use snapshot_salvage::DamagedSnapshot;
 
 use crate::checkpoint::patch::TableFiles;
 use crate::checkpoint::{CARRIED_STREAM, StoreImage, TableImage, failed};

@@ -73,7 +73,7 @@ fn put(client: &mut Connection, number: u64) -> RedisResult<()> {
 }
 
 /// An incompressible string.
-fn text(number: u64, bytes: usize) -> String {
+pub(crate) fn text(number: u64, bytes: usize) -> String {
     let mut state = number;
     let letter = |_| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -62,6 +62,7 @@ mod redis_import;
 mod reference;
 mod released;
 mod repair;
+mod repair_replicas;
 mod routing;
 mod runbook;
 #[cfg(target_os = "linux")]

@@ -7,11 +7,11 @@ use std::process::Output;
 use crate::data::place;
 use crate::process::{Running, binary, binary_on, finished};
 
-fn repair(data: &Path, words: &[&str]) -> Output {
+pub(crate) fn repair(data: &Path, words: &[&str]) -> Output {
     finished(binary().arg("repair").arg(data).args(words))
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 

@@ -13,9 +13,8 @@ use parking_lot::RwLock;
 use super::refetching::FailedReplicas;
 use crate::health::statistics::ReplicaTotals;
 use crate::network::group_links::{GroupCopy, MAIN};
+use crate::settings::GROUPS_DIRECTORY;
 
-/// The subdirectory of the cluster directory that holds the groups.
-const DIRECTORY: &str = "groups";
 /// The subdirectory of the cluster directory whose existence records that this node has requested its removal.
 const LEAVING: &str = "leaving";
 
@@ -41,7 +40,7 @@ pub(crate) struct Copies {
 impl Copies {
     /// Creates an empty set for the given cluster directory.
     pub(crate) fn new(cluster: &Path) -> Self {
-        let place = cluster.join(DIRECTORY);
+        let place = cluster.join(GROUPS_DIRECTORY);
         Self {
             place,
             copies: RwLock::default(),

@@ -175,7 +175,7 @@ impl Store {
 
     /// Loads the rows of valid blocks into their table, creating it from the checkpoint's metadata if
     /// necessary.
-    fn salvage_rows(
+    pub(super) fn salvage_rows(
         &self,
         salvage: &Salvage,
         files: TableFiles,
@@ -194,10 +194,7 @@ impl Store {
             Ok::<(), StoreError>(())
         })?;
         found.entries += in_patch.entries;
-        let outdated = (!in_patch.damage.is_empty()).then(|| DiscError::Missing {
-            file: "part of the table's patch".to_owned(),
-            what: "deleted or outdated rows may have returned from its last complete checkpoint".to_owned(),
-        });
+        let outdated = (!in_patch.damage.is_empty()).then(outdated_rows);
         found.damage.extend(in_patch.damage.into_iter().chain(outdated));
         if !in_patch.meta.is_empty() {
             found.meta = in_patch.meta;
@@ -209,5 +206,13 @@ impl Store {
             rows.into_iter().for_each(|row| copy.restore(row));
         }
         Ok(found)
+    }
+}
+
+/// The consequence of damage in a patch.
+pub(super) fn outdated_rows() -> DiscError {
+    DiscError::Missing {
+        file: "part of the table's patch".to_owned(),
+        what: "deleted or outdated rows may have returned from its last complete checkpoint".to_owned(),
     }
 }
