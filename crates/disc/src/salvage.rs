@@ -84,6 +84,12 @@ impl Salvage {
         if is_lost { Err(lost_manifest::error()) } else { Ok(()) }
     }
 
+    /// Returns the directory's files.
+    #[must_use]
+    pub fn disc(&self) -> &dyn Disc {
+        &*self.disc
+    }
+
     /// Returns the node that owns the directory.
     #[must_use]
     pub fn node(&self) -> NodeId {

@@ -73,6 +73,11 @@ impl Estimates {
         }
     }
 
+    /// The clock from which new commits have continued after the entry at `index`, if that was an estimate.
+    pub(crate) fn clock_after(&self, index: u64) -> Option<u64> {
+        self.0.get(&index).map(|estimate| estimate.clock)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -23,6 +23,7 @@ use crate::entry::{DecodedEntry, decode};
 use crate::error::GroupError;
 use crate::journal::{LogRecord, STREAM};
 use crate::members::{Member, MemberChange};
+use crate::quarantine::Estimates;
 use crate::shared::Shared;
 use crate::state_machine::StateMachine;
 use crate::survivors::Survivors;
@@ -86,7 +87,15 @@ pub fn salvage_replica(
         store.set_schema_version(&copy, copy.schema_version(), machine.is_sealed(copy.id()));
     }
     let mut lost = LostRows::new(found);
-    let log = read_log(files, &snapshot, |entry, _| apply(entry, &mut machine, &shared, &mut lost))?;
+    // The node may have run since the damage. Its later commits check the versions of that run.
+    let estimates = Estimates::read(files.disc(), snapshot.index).unwrap_or_default();
+    let log = read_log(files, &snapshot, |entry, _| {
+        apply(entry, &mut machine, &shared, &mut lost)?;
+        if let Some(clock) = estimates.clock_after(entry.index) {
+            store.set_clock(clock.max(store.clock()));
+        }
+        Ok(())
+    })?;
     let is_cut = log.damage.is_some();
     let own = make_only_member(&mut machine, &shared, snapshot.own, is_cut)?;
     let (index, term) = (log.last_index + 1, log.term + if is_cut { SKIPPED_TERMS } else { 1 });
