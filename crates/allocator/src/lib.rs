@@ -5,7 +5,7 @@
 use std::ffi::c_long;
 use std::{fs, io};
 
-use libmimalloc_sys::{mi_option_get, mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set_default, mi_option_t};
 
 /// Rows are many small allocations from several threads, the workload that mimalloc is designed for.
 #[global_allocator]
@@ -45,6 +45,19 @@ pub fn keep_freed_memory() -> bool {
         set(&ARENA_PURGE_MULT);
     }
     is_alone
+}
+
+/// Returns freed memory to the operating system now. This covers the calling thread's memory and the regions that no
+/// thread uses. The main thread only gives up its regions, for a call on another thread. O(pages of the calling thread).
+#[expect(unsafe_code, reason = "no safe API exists")]
+pub fn release_freed_memory() {
+    // On the main thread, a forced collection takes over the memory of ended threads, which no other could then reuse.
+    let is_forced = std::thread::current().name() != Some("main");
+    // The second call returns the pages that the first has found empty.
+    for _ in 0..2 {
+        // SAFETY: the function is thread-safe, has no preconditions, and affects only blocks that are already free.
+        unsafe { mi_collect(is_forced) }
+    }
 }
 
 /// Sets an option unless the user has set it. Returns whether the option now has our value.

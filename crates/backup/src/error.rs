@@ -186,6 +186,7 @@ impl BackupError {
             Self::Line { .. } => "BADRECORD",
             Self::Table(TableError::Protected(_)) => "PROTECTED",
             Self::Table(TableError::DiscFull(_)) => "DISCFULL",
+            Self::Table(TableError::OutOfMemory(_)) => "OOM",
             Self::Table(TableError::OutcomeUnknown(_)) => "OUTCOMEUNKNOWN",
             Self::Table(TableError::NoQuorum(_)) => "NOQUORUM",
             Self::Table(TableError::Loading { .. }) => "LOADING",

@@ -77,7 +77,7 @@ pub(crate) struct ClientSettings {
     max_memory_policy: Option<String>,
 
     /// Memory of the machine or cgroup to keep free, by rejecting commands that need memory; 0 means none
-    /// [default: 5%, between 32mb and 1gb].
+    /// [default: 5%, between 64mb and 1gb].
     #[arg(long, env = "MNEMON_MEMORY_RESERVE", value_name = "BYTES", value_parser = memory_bound("memory-reserve"))]
     memory_reserve: Option<String>,
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mnemon_node::{Durability, LogBuffer, Node, NodeBuilder, Storage};
+use mnemon_node::{Durability, LogBuffer, Node, NodeBuilder, Storage, SystemMemory};
 use mnemon_table::Table;
 use mnemon_table::schema::{Placement, durability_text};
 
@@ -143,6 +143,7 @@ fn reload(node: &Node, relog: &Reload) -> Result<(), CliError> {
 /// `Usage` for a file that cannot be read.
 pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
     let mut node = Node::builder().name(&settings.name).resp(settings.resp);
+    node = node.memory_gauge(SystemMemory(mnemon_allocator::release_freed_memory));
     if let ListenAddress::At(address) = settings.http {
         node = node.http(address).http_hosts(&settings.http_host);
         let tls = match settings.http_tls {

@@ -139,7 +139,7 @@ impl Cluster {
         let (node, secret) = (NodeId(node), secrets::from_settings(&settings));
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
-        let workers = Workers::start(settings.workers, &links)
+        let workers = Workers::start(settings.workers, &links, catalog.maintenance().memory())
             .map_err(|cause| Error::Cluster(format!("cannot start a thread: {cause}")))?;
         let address = links.local_addr();
         let advertised = settings.advertise.clone().unwrap_or_else(|| address.to_string());

@@ -3,6 +3,7 @@
 pub(crate) mod client_ports;
 pub(crate) mod dispatcher;
 pub(crate) mod forwarding;
+pub(crate) mod memory;
 pub(crate) mod names;
 mod operators;
 pub(crate) mod processes;

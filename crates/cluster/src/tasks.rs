@@ -55,6 +55,9 @@ impl Tasks {
             controller.catalog.recover_transactions()
         });
         tasks.add_for_member("read-hints", status, |controller, _| controller.send_read_hints());
+        tasks.add_for_member("memory", status, |controller, _| {
+            crate::services::memory::send_reports(controller)
+        });
         tasks.add_check("readiness", status, Health::track_missing_replicas);
         tasks.add_check("outages", status, Health::watch_outages);
         tasks.add_check("damage", status, Health::report_damage);

@@ -92,6 +92,8 @@ impl FormatLevel {
     pub const SNAPSHOT_OFFERS: Self = Self(19);
     /// Adds large rows in pieces to checkpoints, backups, snapshot transfers and the messages of eventual tables.
     pub const ROW_PIECES: Self = Self(19);
+    /// Adds the error for a write that does not fit in memory.
+    pub const MEMORY_BUDGET: Self = Self(19);
 
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);

@@ -64,6 +64,7 @@ impl Reason {
             TableError::Conflict | TableError::Aborted(_) => Self::Conflict,
             TableError::SnapshotExpired(_) => Self::SnapshotExpired,
             TableError::DiscFull(_) => Self::DiscFull,
+            TableError::OutOfMemory(_) => Self::NoMemory,
             TableError::OutcomeUnknown(_) => Self::OutcomeUnknown,
             TableError::NoQuorum(_) => Self::NoQuorum,
             TableError::CrossGroup(_) | TableError::CrossPartition(_) => Self::CrossGroup,

@@ -15,12 +15,6 @@ pub trait Rights: Send + Sync + 'static {
     fn user(&self) -> &str {
         "default"
     }
-
-    /// Whether there is memory for more records. If not, writes that add data are rejected. Defaults to
-    /// `true`.
-    fn has_memory(&self) -> bool {
-        true
-    }
 }
 
 /// Grants all permissions to every node that has the cookie.

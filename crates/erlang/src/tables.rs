@@ -152,34 +152,13 @@ impl Tables {
         if Write::reveals_data(verb) { self.readable(table) } else { self.open(&name) }
     }
 
-    /// Parses a write request. Returns `None` if the request is not a write.
-    ///
-    /// # Errors
-    /// A parse error, or `no_memory`.
-    pub(crate) fn write(
-        &self,
-        table: &Table,
-        verb: &str,
-        args: &[Term],
-    ) -> Result<Option<Write>, ErrorReply> {
-        let write = Write::parse(table, verb, args)?;
-        if write.as_ref().is_some_and(Write::needs_memory) {
-            self.check_memory()?;
-        }
-        Ok(write)
-    }
-
     /// Checks that the node has memory for more records.
     ///
     /// # Errors
     /// `no_memory`.
     pub(crate) fn check_memory(&self) -> Result<(), ErrorReply> {
-        if self.rights.has_memory() {
-            return Ok(());
-        }
-        let text =
-            "the request was not run because the node has reached max_memory; delete some records first";
-        Err(ErrorReply::new(Reason::NoMemory, text))
+        let shortage = self.catalog.maintenance().memory().shortage();
+        shortage.map_or(Ok(()), |shortage| Err(TableError::OutOfMemory(shortage).into()))
     }
 
     /// Returns the table name if the caller may write to the table.
@@ -271,7 +250,7 @@ impl Tables {
                 // Get the table version before parsing the write. If the table is moved before the write
                 // runs, that version forwards the write to the table's new location.
                 let version: &TableVersion = &table;
-                if let Some(write) = self.write(&table, verb, args)? {
+                if let Some(write) = Write::parse(&table, verb, args)? {
                     return Ok(Answer::from(write.run(version).await?).into());
                 }
             }

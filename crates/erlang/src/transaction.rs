@@ -107,7 +107,7 @@ async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, 
         let (reads, writes) = (&reads, &writes);
         async move {
             check(&transaction, reads).await?;
-            let results = apply(tables, &transaction, writes).await?;
+            let results = apply(&transaction, writes).await?;
             let steps = Vec::from_iter(reads.iter().chain(writes));
             Context::default().prepare_commit(tables, &transaction, &steps).await.map(|()| results)
         }
@@ -139,7 +139,7 @@ async fn read(tables: &Tables, reads: &Term, writes: &Term, wanted: &Term) -> Re
             let objects = if writes.is_empty() {
                 before
             } else {
-                apply(tables, &transaction, writes).await?;
+                apply(&transaction, writes).await?;
                 read.run_in_transaction(&transaction, &wanted.table).await?
             };
             let (table, token) = (wanted.table.clone(), Some(token));
@@ -165,8 +165,8 @@ impl Step<'_> {
         })
     }
 
-    fn write(&self, tables: &Tables) -> Result<Write, ErrorReply> {
-        tables.write(&self.table, self.verb, self.args)?.ok_or_else(|| {
+    fn write(&self) -> Result<Write, ErrorReply> {
+        Write::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text =
                 format!("{} is not a valid write in a transaction; use write, insert_new, delete, delete_object or update_counter", self.verb);
             ErrorReply::request(text)
@@ -185,14 +185,10 @@ async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), Erro
     Ok(())
 }
 
-async fn apply(
-    tables: &Tables,
-    transaction: &Transaction,
-    writes: &[Step<'_>],
-) -> Result<Vec<Term>, ErrorReply> {
+async fn apply(transaction: &Transaction, writes: &[Step<'_>]) -> Result<Vec<Term>, ErrorReply> {
     let mut results = Vec::with_capacity(writes.len());
     for step in writes {
-        results.push(step.write(tables)?.run_in_transaction(transaction, &step.table).await?.into());
+        results.push(step.write()?.run_in_transaction(transaction, &step.table).await?.into());
     }
     Ok(results)
 }

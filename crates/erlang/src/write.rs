@@ -94,11 +94,6 @@ impl Write {
         }))
     }
 
-    /// Whether this write may make the table larger.
-    pub(crate) fn needs_memory(&self) -> bool {
-        !matches!(self, Self::Delete(_) | Self::DeleteObject(_))
-    }
-
     /// Whether the reply to this write reveals stored data.
     pub(crate) fn reveals_data(verb: &str) -> bool {
         verb == "update_counter"

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::memory::{Replication, admit_commit, admit_op};
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, Conflicts, Group, Holders, NewTable, Occupied, Op, OpResult,
     Precondition, RecordShape, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
@@ -191,6 +192,8 @@ impl EventualReplica {
             return self.write_all(table, given, time_ms, op);
         };
         check(id, op)?;
+        let _reservation =
+            admit_op(&self.store, &table.copy, op, Replication::Eventual(&|| self.peers.names()))?;
         let hash = table.hash(key);
         let mut shard = table.lock_key(hash);
         self.check_takes_writes()?;
@@ -251,6 +254,7 @@ impl EventualReplica {
                 None => spots.extend((0..table.shard_count()).map(|shard| (*id, shard))),
             }
         }
+        let _reservation = admit_commit(&self.store, commit, Replication::Eventual(&|| self.peers.names()))?;
         let lock = |(id, shard)| Some(((id, shard), tables.get(&id)?.lock(shard)));
         let mut shards: Shards<'_> = spots.into_iter().filter_map(lock).collect();
         if !shards.is_empty() {

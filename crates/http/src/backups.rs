@@ -216,12 +216,6 @@ pub(crate) async fn import_table(
         Ok(table) => table,
         Err(cause) => return refusal(&cause.into()),
     };
-    if !shared.node.admits_import(body.len()) {
-        let message = format!(
-            "cannot import into table {name}: the node has reached --max-memory or --memory-reserve; delete data or add memory"
-        );
-        return fail(StatusCode::INSUFFICIENT_STORAGE, "OOM", message);
-    }
     match import_reporting(shared.node.catalog(), &table, TextFormat::Jsonl, &body[..]).await {
         Ok(report) => {
             json(StatusCode::OK, &api::Imported { records: report.records, replaced: report.replaced })
@@ -280,6 +274,7 @@ pub(crate) fn refusal(cause: &BackupError) -> Response {
         BackupError::Missing(_) | BackupError::Table(TableError::NoTable(_)) => StatusCode::NOT_FOUND,
         BackupError::Busy(_) | BackupError::Exists(_) => StatusCode::CONFLICT,
         BackupError::Io { .. } | BackupError::Corrupt { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        BackupError::Table(TableError::OutOfMemory(_)) => StatusCode::INSUFFICIENT_STORAGE,
         BackupError::Table(cause) if cause.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };

@@ -309,11 +309,6 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether the memory limits currently allow an import of this size.
-    fn admits_import(&self, _bytes: usize) -> bool {
-        true
-    }
-
     /// Whether a password must be given.
     fn is_protected(&self) -> bool;
 

@@ -163,6 +163,7 @@ pub use mnemon_node::{TlsSettings, UserSpec};
 #[doc(inline)]
 pub use mnemon_otp as otp;
 #[doc(inline)]
+pub use mnemon_store::memory::{MemoryGauge, ProcessMemory, Shortage, SystemMemory};
 pub use mnemon_store::{Cause, Clock, Durability, ManualClock, OpError, SystemClock};
 #[doc(inline)]
 pub use mnemon_table::diagnostics::{Alarm, RaisedAlarm};

@@ -14,9 +14,11 @@ mod resp;
 mod servers;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_cluster::ClusterSettings;
+use mnemon_store::memory::MemoryGauge;
 use mnemon_store::{Clock, Durability, SystemClock};
 use mnemon_table::schema::Storage;
 
@@ -38,6 +40,7 @@ pub struct NodeBuilder {
     pub(crate) name: String,
     pub(crate) servers: ServerSettings,
     pub(crate) clock: Box<dyn Clock>,
+    pub(crate) memory_gauge: Option<Arc<dyn MemoryGauge>>,
     pub(crate) data: Option<PathBuf>,
     group_access: bool,
     pub(crate) default_storage: Storage,
@@ -57,6 +60,7 @@ impl Default for NodeBuilder {
             name: "mnemon".to_owned(),
             servers: ServerSettings::default(),
             clock: Box::new(SystemClock),
+            memory_gauge: None,
             data: None,
             group_access: false,
             default_storage: Storage::Disc,
@@ -130,6 +134,14 @@ impl NodeBuilder {
     #[must_use]
     pub fn max_message_bytes(mut self, bytes: usize) -> Self {
         self.max_message_bytes = bytes;
+        self
+    }
+
+    /// The source of the memory figures by which writes are refused. Default: the machine's or cgroup's, without a way
+    /// to return freed memory. A gauge that returns `None` disables the refusal.
+    #[must_use]
+    pub fn memory_gauge(mut self, gauge: impl MemoryGauge) -> Self {
+        self.memory_gauge = Some(Arc::new(gauge));
         self
     }
 

@@ -31,10 +31,6 @@ impl Rights for UserRights {
     fn may_call(&self) -> bool {
         self.user.as_ref().is_some_and(|user| self.accounts.has_user(user))
     }
-
-    fn has_memory(&self) -> bool {
-        !self.accounts.is_over_memory()
-    }
 }
 
 /// The listener for Erlang nodes, if configured.

@@ -90,6 +90,9 @@ impl Node {
         if let Some(seed) = Cluster::hash_seed(&settings.cluster, data.as_deref()) {
             config.hash_seed = seed;
         }
+        let memory = &config.counters.budget;
+        settings.memory_gauge.into_iter().for_each(|gauge| memory.set_gauge(gauge));
+        tokio::spawn(memory.release_requests().serve());
         let (catalog, disc) = open_tables(data.clone(), config, default, bytes).await?;
         let last_handle = disc.clone();
         let assemble = async move {

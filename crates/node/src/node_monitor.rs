@@ -417,10 +417,6 @@ impl MonitoredNode for NodeMonitor {
         self.clients.accounts().may_write_all(user)
     }
 
-    fn admits_import(&self, bytes: usize) -> bool {
-        self.clients.host().is_none_or(|host| host.admits_import(bytes))
-    }
-
     fn may_write(&self, user: &str, table: &str) -> bool {
         self.clients.accounts().may_write(user, table)
     }

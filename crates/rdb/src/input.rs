@@ -56,14 +56,17 @@ pub(crate) trait Input {
         Ok(number.to_string().into_bytes().into())
     }
 
+    /// Called with the original length of each compressed string that is skipped.
+    fn skipped_compressed(&mut self, _length: u64) {}
+
     /// Skips a string without decoding it.
     fn skip_string(&mut self) -> Result<()> {
         let length = match self.length()? {
             Length::Plain(length) => length,
             Length::Encoded(width @ 0..=2) => 1 << width,
             Length::Encoded(3) => {
-                let packed = self.number()?;
-                self.number()?;
+                let (packed, length) = (self.number()?, self.number()?);
+                self.skipped_compressed(length.min(packed.saturating_mul(RATIO_MAX as u64)));
                 packed
             }
             Length::Encoded(_) => return Err(RdbError::Damaged("a string has an unknown encoding")),

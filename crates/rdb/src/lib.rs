@@ -35,7 +35,7 @@ use mnemon_store::Collection;
 pub use error::RdbError;
 pub use snapshot::{Item, Snapshot};
 pub use snapshot_writer::{Dialect, SnapshotWriter};
-pub use value::restore;
+pub use value::{decompressed_bytes, restore};
 pub use writing::{dump, dump_collection, dump_string};
 
 /// The newest supported version of Redis's format.

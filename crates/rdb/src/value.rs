@@ -5,7 +5,8 @@ use mnemon_store::collection::{CollectionType, End, Hash, List, Set, SortedSet};
 
 use crate::compact::{Elements, intset, listpack, ziplist, zipmap};
 use crate::error::{RdbError, Result};
-use crate::input::Input as _;
+use crate::extent::skip_value;
+use crate::input::Input;
 use crate::kind::Kind;
 use crate::{Value, checksum, is_known, stream};
 
@@ -32,6 +33,26 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
         return Err(RdbError::Damaged("extra bytes follow the value"));
     }
     Ok(restored)
+}
+
+/// The total length of a `DUMP` payload's compressed strings once they are decompressed. Allocates nothing. For an
+/// invalid payload, it covers the part that [`restore`] can decode.
+#[must_use]
+pub fn decompressed_bytes(payload: &[u8]) -> u64 {
+    struct Counter<'p>(&'p [u8], u64);
+    impl Input for Counter<'_> {
+        fn take_bytes(&mut self, count: u64) -> Result<&[u8]> {
+            self.0.take_bytes(count)
+        }
+
+        fn skipped_compressed(&mut self, length: u64) {
+            self.1 = self.1.saturating_add(length);
+        }
+    }
+    let Some((&[kind, ref value @ .., low, high], _)) = payload.split_last_chunk::<8>() else { return 0 };
+    let mut counter = Counter(value, 0);
+    drop(Kind::of(kind, u16::from_le_bytes([low, high])).and_then(|kind| skip_value(&mut counter, kind)));
+    counter.1
 }
 
 fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {

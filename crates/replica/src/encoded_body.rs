@@ -5,6 +5,7 @@
 
 use std::ops::Deref;
 
+use mnemon_store::memory::Reservation;
 use mnemon_store::receipts::{ReplySource, RequestId};
 use mnemon_store::{Check, Op, StoreError, TableId, TableOp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -29,15 +30,27 @@ const IN_PIPELINE: u8 = 127;
 
 /// An encoded `Body`.
 #[derive(Debug)]
-pub(crate) struct EncodedBody(SmallVec<[u8; INLINE_BYTES]>);
+pub(crate) struct EncodedBody {
+    bytes: SmallVec<[u8; INLINE_BYTES]>,
+    /// The memory for applying it. The proposer keeps the original body until then, and copies reserve nothing.
+    _reservation: Reservation,
+}
 
 impl EncodedBody {
+    fn new(bytes: SmallVec<[u8; INLINE_BYTES]>) -> Self {
+        Self { bytes, _reservation: Reservation::NONE }
+    }
+
+    pub(crate) fn holding(self, reservation: Reservation) -> Self {
+        Self { bytes: self.bytes, _reservation: reservation }
+    }
+
     /// Encodes a `Body`, or a value with the same encoding.
     pub(crate) fn of(body: &impl Serialize) -> Result<Self, StoreError> {
         let mut inline = [0; INLINE_BYTES];
         let length = postcard::to_slice(body, &mut inline).map(|bytes| bytes.len());
         match length {
-            Ok(length) => Ok(Self(SmallVec::from_buf_and_len(inline, length))),
+            Ok(length) => Ok(Self::new(SmallVec::from_buf_and_len(inline, length))),
             Err(_) => encode(body).map(Self::from),
         }
     }
@@ -66,7 +79,7 @@ impl EncodedBody {
 
     /// Whether this is `Body::Commit` or `Body::Fill`.
     pub(crate) fn is_commit(&self) -> bool {
-        matches!(split_pipeline(&self.0).1.first().copied(), Some(COMMIT | FILL))
+        matches!(split_pipeline(&self.bytes).1.first().copied(), Some(COMMIT | FILL))
     }
 }
 
@@ -97,7 +110,7 @@ pub(crate) fn decode_write(body: &[u8]) -> Option<(TableOp<'_>, Option<RequestId
 
 impl From<Vec<u8>> for EncodedBody {
     fn from(bytes: Vec<u8>) -> Self {
-        Self(SmallVec::from_vec(bytes))
+        Self::new(SmallVec::from_vec(bytes))
     }
 }
 
@@ -105,27 +118,27 @@ impl Deref for EncodedBody {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 
 impl Clone for EncodedBody {
     fn clone(&self) -> Self {
         // `SmallVec::clone` copies byte by byte.
-        Self(SmallVec::from_slice(&self.0))
+        Self::new(SmallVec::from_slice(&self.bytes))
     }
 }
 
 impl Serialize for EncodedBody {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(&self.0)
+        to.serialize_bytes(&self.bytes)
     }
 }
 
 impl<'de> Deserialize<'de> for EncodedBody {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let bytes: &[u8] = Deserialize::deserialize(from)?;
-        Ok(Self(SmallVec::from_slice(bytes)))
+        Ok(Self::new(SmallVec::from_slice(bytes)))
     }
 }
 

@@ -32,6 +32,7 @@ mod log_memory;
 mod losses;
 mod member;
 mod members;
+mod memory;
 mod names;
 mod opening;
 mod placement;

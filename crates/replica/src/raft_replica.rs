@@ -14,7 +14,7 @@ use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreError, TableId, TableOp, TableReplica, purpose_of,
+    SchemaChange, Store, StoreError, TableOp, TableReplica, purpose_of,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -77,7 +77,9 @@ impl Shared {
         if !body.is_rollback() {
             self.check_disc_space(|| body.purpose())?;
         }
-        self.queue_encoded(made_at, EncodedBody::in_pipeline(pipeline, body)?, self.store.monotonic_ms())
+        let reservation = self.reserve_for(body)?;
+        let body = EncodedBody::in_pipeline(pipeline, body)?.holding(reservation);
+        self.queue_encoded(made_at, body, self.store.monotonic_ms())
     }
 
     fn check_disc_space(&self, purpose: impl FnOnce() -> Purpose) -> Result<(), StoreError> {
@@ -420,12 +422,12 @@ impl RaftReplica {
     /// Like `propose_commit`, for one operation.
     fn propose_op(
         &self,
-        table: TableId,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
-        let made_at = self.applied();
+        let (table, made_at) = (copy.id(), self.applied());
         self.shared.store.check_epoch(table, given.schema_epoch)?;
         if self.shared.quarantine.is_active() {
             let commit = Commit { ops: vec![TableOp { table, op: op.clone() }], ..Commit::default() };
@@ -434,11 +436,12 @@ impl RaftReplica {
         // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
         given.lease.map_or(Ok(()), Lease::check)?;
         self.shared.check_disc_space(|| purpose_of([op]))?;
+        let reservation = self.shared.reserve_for_op(copy, op)?;
         let (pipeline, is_fill) = (self.pipeline(given.pipeline), given.lease.is_some());
         let body = EncodedBody::of_op(pipeline, is_fill, given.request.copied(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
         let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
-        let answer = self.shared.queue_encoded(made_at, body, now_ms)?;
+        let answer = self.shared.queue_encoded(made_at, body.holding(reservation), now_ms)?;
         self.send_input(Input::CheckForWork);
         Ok(answer)
     }
@@ -532,7 +535,7 @@ impl Replica for RaftReplica {
         time_ms: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
-        let answer = match self.propose_op(copy.id(), given, time_ms, op) {
+        let answer = match self.propose_op(copy, given, time_ms, op) {
             Ok(answer) => self.metered(answer),
             Err(refused) => return CommitResult::Later(Box::pin(std::future::ready(Err(refused)))),
         };

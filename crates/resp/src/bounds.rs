@@ -1,9 +1,9 @@
 //! Limits on the server resources that clients may use, with their defaults. `docs/reference/limits.md` lists them all.
 
 use mnemon_platform::system;
+use mnemon_store::memory::default_reserve;
 
 use crate::eviction_policy::EvictionPolicy;
-use crate::memory::default_reserve;
 
 /// The default output limit of a client without subscriptions.
 const OUTPUT_BYTES: usize = 1 << 30;
@@ -60,11 +60,11 @@ pub struct Bounds {
     /// Longest request in bytes, which bounds the read buffer of a client (`client-query-buffer-limit`). Default 1 GiB,
     /// as in Redis.
     pub max_request_len: usize,
-    /// Row memory in bytes above which commands that allocate are rejected; 0 means no limit (`maxmemory`).
-    /// Default 0. Checked ten times per second and after each MiB that a thread reads, so usage may overshoot
-    /// by that much.
+    /// Row memory in bytes above which writes are rejected; 0 means no limit (`maxmemory`). Default 0. Small writes
+    /// may exceed it by about a mebibyte.
     pub max_memory: u64,
-    /// The keys of `db0` to `db15` that are evicted to stay within `max_memory` (`maxmemory-policy`). Default: none.
+    /// The keys of `db0` to `db15` that are evicted to stay within `max_memory` and the process's memory
+    /// (`maxmemory-policy`). Default: none.
     pub eviction_policy: EvictionPolicy,
     /// Limit on the unprocessed input and unread output of all clients together (`maxmemory-clients`). Above
     /// it, the clients with the largest buffers are disconnected, except those that set `CLIENT NO-EVICT`.
@@ -72,8 +72,8 @@ pub struct Bounds {
     /// limit by default.
     pub max_client_memory: ClientMemoryLimit,
     /// Bytes of the machine's memory, or of the process's cgroup limit, to keep free (`memory-reserve`).
-    /// Commands that allocate are rejected before the reserve is used; 0 disables it. Checked ten times per
-    /// second and after every 16 MiB of input. Default: 5% of that memory, at least 32 MiB and at most 1 GiB.
+    /// Writes are rejected before they use it; 0 disables it. Default: 5% of that memory, at least 64 MiB and at
+    /// most 1 GiB.
     pub memory_reserve: u64,
     /// Commands that take longer than this many microseconds are recorded in the slow log; a negative value
     /// disables it (`slowlog-log-slower-than`). Default 10,000, as in Redis.

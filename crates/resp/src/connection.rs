@@ -82,8 +82,6 @@ pub(crate) struct Connection<S> {
     /// A cached copy of the server's limits, reloaded when the server's change counter differs from `epoch`.
     bounds: Arc<Bounds>,
     epoch: u64,
-    /// Bytes read since the last memory check.
-    bytes_since_memory_check: usize,
     /// Whether the last write to the client would have blocked.
     stalled: bool,
     /// The last recorded size of the client's buffers.
@@ -151,7 +149,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             limits,
             bounds: host.bounds(),
             epoch: host.tuning.epoch(),
-            bytes_since_memory_check: 0,
             stalled: false,
             recorded_buffer_bytes: 0,
             seen: 0,
@@ -194,13 +191,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         None => return self.close_gracefully().await,
                         // The client may have half-closed the connection and still be reading.
                         Some(0) => return self.flush().await,
-                        Some(count) => {
-                            unshared += count;
-                            if unshared >= TURN_BYTES {
-                                unshared = 0;
-                                tokio::task::yield_now().await;
-                            }
-                        }
+                        Some(count) if !self.admit_input(count) => return self.close_gracefully().await,
+                        Some(count) => unshared += count,
+                    }
+                    if unshared >= TURN_BYTES {
+                        unshared = 0;
+                        tokio::task::yield_now().await;
                     }
                 }
                 BatchEnd::Pause => {

@@ -96,6 +96,7 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
              local or eventual; replicate local tables with T.PLACE, and put the same hash tag, such as {{user1}}, in \
              the keys of an eventual table"
         ),
+        TableError::OutOfMemory(shortage) => crate::memory::error_text(shortage),
         // Every command works on any node, so the rows have moved while it was running.
         TableError::NoCopy { .. } => format!("{word} {}", error.clone().after_routing()),
         _ => format!("{word} {error}"),

@@ -4,6 +4,7 @@
 //! stored data has no [`Failure`], so it is never retried, whatever its text says.
 
 use mnemon_store::StoreError;
+use mnemon_store::memory::Shortage;
 use mnemon_table::router::{Outcome, Rejected};
 use mnemon_table::{TableError, table_of_partition};
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ pub enum Failure {
     NoScript,
     /// Nothing was applied, because other writers kept interfering. Sent from format level 18 on.
     Aborted,
+    /// Nothing was applied, because memory is short. Other nodes receive it as an ordinary error.
+    #[serde(skip)]
+    OutOfMemory,
 }
 
 impl Failure {
@@ -39,6 +43,7 @@ impl Failure {
             Outcome::Done => match error {
                 TableError::CrossGroup(_) => Some(Self::CrossGroup),
                 TableError::DiscFull(_) => Some(Self::DiscFull),
+                TableError::OutOfMemory(_) => Some(Self::OutOfMemory),
                 TableError::Aborted(_) | TableError::Conflict => Some(Self::Aborted),
                 _ => None,
             },
@@ -51,14 +56,17 @@ pub(crate) fn is_cross_group(answer: &Answer) -> bool {
     matches!(answer, Answer::Failed(Failure::CrossGroup, _))
 }
 
-/// The error for a whole transaction or script, if one of its commands could not reach its rows. Only an error that
-/// is due to the request or the data lets the other commands commit.
+/// The error for a whole transaction or script, if one of its commands could not reach its rows or get its memory. Only an
+/// error that is due to the request or the data lets the other commands commit.
 pub(crate) fn unavailability(
     answer: &Answer,
     command: &Command,
     args: Args<'_>,
     context: &Context<'_>,
 ) -> Option<TableError> {
+    if matches!(answer, Answer::Failed(Failure::OutOfMemory, _)) {
+        return Some(TableError::OutOfMemory(Shortage::default()));
+    }
     let Answer::Failed(Failure::Rejected(rejected), text) = answer else { return None };
     let table = match command.family {
         Family::Table => String::from_utf8_lossy(arg(args, 1)).into_owned(),

@@ -10,20 +10,18 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use mnemon_channels::Channels;
 use mnemon_derive::ThreadSafe;
-use mnemon_platform::system::{self, ProcessMemory};
+use mnemon_platform::system;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Storage;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::broker::Broker;
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::lanes::Lanes;
 use crate::long_work::LongWork;
-use crate::memory::MemoryWatch;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
@@ -138,7 +136,6 @@ pub struct Host {
     saved_ms: AtomicU64,
     /// The process's memory usage when the host was created.
     pub(crate) startup_bytes: u64,
-    memory: MemoryWatch,
     next_client: AtomicU64,
     /// Notified whenever a thread's last client disconnects.
     pub(crate) emptied: Notify,
@@ -184,7 +181,6 @@ impl Host {
             last_us: AtomicU64::new(0),
             saved_ms: AtomicU64::new(saved_ms),
             startup_bytes: system::resident_bytes().unwrap_or(0),
-            memory: MemoryWatch::default(),
             rng,
             next_client: AtomicU64::new(1),
             emptied: Notify::new(),
@@ -249,70 +245,10 @@ impl Host {
         self.peak_bytes.load(Relaxed)
     }
 
-    /// Whether commands that allocate are being rejected.
-    #[inline]
-    #[must_use]
-    pub fn is_over_memory(&self) -> bool {
-        self.memory.is_exhausted()
-    }
-
-    /// The out-of-memory error, if any, for a command that allocates and has `bytes` bytes of arguments.
-    pub(crate) fn oom_error(&self, bytes: usize) -> Option<Answer> {
-        self.memory.refusal(bytes)
-    }
-
-    /// Whether an import may write `bytes` bytes now, under the same limits as commands. Rejections are
-    /// counted. O(tables).
-    #[must_use]
-    pub fn admits_import(&self, bytes: usize) -> bool {
-        self.record_input();
-        let is_refused = self.oom_error(bytes).is_some();
-        if is_refused {
-            self.stats.limits.hit(crate::limit::Limit::Memory, &"an import", self.heartbeat_ms());
-        }
-        !is_refused
-    }
-
-    /// Applies `maxmemory`, and checks whether the rows that cannot be evicted exceed it. O(tables) if it is set.
-    pub fn check_max_memory(&self) {
-        // Exclude `CONFIG SET`, or this could restore the previous limit or policy.
-        self.tuning.while_unchanged(|bounds| {
-            let (max, victims) = (bounds.max_memory, bounds.eviction_policy.victims);
-            self.catalog.diagnostics.set_limits(bounds.slowlog_slower_than_us, max);
-            let maintenance = self.catalog.maintenance();
-            maintenance.set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
-            maintenance.set_other_bytes(self.tracker.bytes());
-            self.memory.record_row_limit(max > 0 && maintenance.unevictable_bytes() > max);
-        });
-    }
-
-    /// Rechecks memory after a thread has read enough input to affect it.
-    pub(crate) fn record_input(&self) {
-        if self.bounds().max_memory > 0 {
-            self.check_max_memory();
-        }
-        if self.memory.record_input() {
-            self.note_memory(ProcessMemory::read());
-        }
-    }
-
-    /// Records the process's available memory, as returned by [`ProcessMemory::read`].
-    pub fn note_memory(&self, memory: Option<ProcessMemory>) {
-        let reserve = self.bounds().memory_reserve;
-        // Measure the rows only when free memory is low.
-        if let Some(memory) = memory.filter(|memory| memory.free < reserve.saturating_mul(2)) {
-            self.memory.record_usage(self.dataset_bytes(), memory.held);
-        }
-        self.memory.record_system_memory(memory, reserve);
-    }
-
     /// Runs about ten times per second: records the time and checks memory.
     pub fn beat(&self) {
         self.heartbeat_ms.store(self.monotonic_ms(), Relaxed);
-        if self.bounds().max_memory > 0 || self.is_over_memory() {
-            self.check_max_memory();
-        }
-        self.note_memory(ProcessMemory::read());
+        if self.is_over_memory() { self.check_max_memory() } else { self.apply_memory_settings() }
     }
 
     /// The time up to which all commits on disk tables are saved. Without a data directory, the node's start

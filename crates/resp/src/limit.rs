@@ -66,16 +66,21 @@ impl LimitCounters {
 
     /// Counts a hit by `who`, and logs it unless the same limit was logged recently.
     pub(crate) fn hit(&self, limit: Limit, who: &dyn std::fmt::Display, now_ms: u64) {
+        self.hit_times(limit, 1, who, now_ms);
+    }
+
+    /// Like `hit`, for at least one hit.
+    pub(crate) fn hit_times(&self, limit: Limit, times: u64, who: &dyn std::fmt::Display, now_ms: u64) {
         let counter = self.of(limit);
-        counter.hits.fetch_add(1, Relaxed);
+        counter.hits.fetch_add(times, Relaxed);
         let last_logged_ms = counter.last_logged_ms.load(Relaxed);
         let turn = last_logged_ms == 0 || now_ms.saturating_sub(last_logged_ms) >= LOG_INTERVAL_MS;
         if !turn || counter.last_logged_ms.compare_exchange(last_logged_ms, now_ms, Relaxed, Relaxed).is_err()
         {
-            counter.unlogged_hits.fetch_add(1, Relaxed);
+            counter.unlogged_hits.fetch_add(times, Relaxed);
             return;
         }
-        let unlogged_hits = counter.unlogged_hits.swap(0, Relaxed);
+        let unlogged_hits = counter.unlogged_hits.swap(0, Relaxed) + times - 1;
         let what = match limit {
             Limit::Clients => "rejected a new connection because the maxclients limit is reached",
             Limit::Request => "disconnected a client because its request was malformed or too large",
@@ -87,9 +92,7 @@ impl LimitCounters {
                  client-write-timeout"
             }
             Limit::Idle => "disconnected a client because it was idle for longer than the timeout setting",
-            Limit::Memory => {
-                "rejected a write because data exceeds maxmemory or free memory is below memory-reserve"
-            }
+            Limit::Memory => "rejected a write because it would exceed maxmemory or use the memory-reserve",
             Limit::ClientMemory => {
                 "disconnected a client because the buffers of all clients together \
                  exceeded maxmemory-clients"

@@ -198,6 +198,8 @@ pub struct Session {
     may_wait: bool,
     /// Whether the current command has already waited for log space or for a long commit.
     has_waited: bool,
+    /// When the current command began to wait for memory.
+    congested_since_ms: Option<u64>,
     /// Passes the raw bytes of the last command to the task that runs it, if it is a large write.
     request_sender: Option<RequestSender>,
     /// Whether the selected database commits asynchronously although this node is in no cluster, as happens in tests.
@@ -257,6 +259,7 @@ impl Session {
             allows_stale_reads: false,
             may_wait: true,
             has_waited: false,
+            congested_since_ms: None,
             request_sender: None,
             commits_asynchronously,
             host,
@@ -334,9 +337,7 @@ impl Session {
         if self.may_wait && self.host.catalog.has_groups() {
             self.local_writes.record(&self.host.catalog, &self.database, command, args);
         }
-        let has_many_bytes = args.extent() >= LARGE_WRITE_BYTES;
-        let may_lack_memory = has_many_bytes || self.host.is_over_memory();
-        if (self.needs_extra_checks || may_lack_memory || self.host.catalog.has_closed_tables())
+        if (self.needs_extra_checks || self.host.is_over_memory() || self.host.catalog.has_closed_tables())
             && let Some(answer) = self.intercept(command, args)
         {
             return Execution::Done(answer);
@@ -355,7 +356,9 @@ impl Session {
         {
             return Execution::Done(refusal);
         }
-        if has_many_bytes && let Some(execution) = self.run_on_blocking_thread(command, args) {
+        if args.extent() >= LARGE_WRITE_BYTES
+            && let Some(execution) = self.run_on_blocking_thread(command, args)
+        {
             return execution;
         }
         if command.waits != 0 {
@@ -405,8 +408,10 @@ impl Session {
                 let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());
                 let touched = self.touched;
                 let execution = self.run(plan, args, epoch);
-                if let Execution::Done(Answer::Failed(Failure::DiscFull | Failure::Rejected(_), _)) =
-                    execution
+                if let Execution::Done(Answer::Failed(
+                    Failure::DiscFull | Failure::OutOfMemory | Failure::Rejected(_),
+                    _,
+                )) = execution
                 {
                     // A refusal reveals no data, so send it without waiting for a sync. The disk may have stalled, or
                     // the sync of earlier commits may need disk space that the client frees only after it has
@@ -447,7 +452,7 @@ impl Session {
         if !self.authenticated && !command.has(flag::NO_AUTH) {
             return Some(self.refuse_answer(command, Answer::error("NOAUTH Authentication required.")));
         }
-        if let Some(refusal) = self.forbidden(command, args).or_else(|| self.oom_error(command, args)) {
+        if let Some(refusal) = self.forbidden(command, args).or_else(|| self.oom_error(command)) {
             return Some(self.refuse_answer(command, refusal));
         }
         if self.is_subscriber() && !command.has(flag::SUBSCRIBER) {

@@ -7,6 +7,7 @@ use crate::clock::Clock;
 use crate::event::Sink;
 use crate::eviction::MemoryTotals;
 use crate::limits::Limits;
+use crate::memory::MemoryBudget;
 use crate::read_hints::HintBuffer;
 use crate::store::Store;
 
@@ -44,6 +45,8 @@ pub struct Counters {
     pub(crate) long_commits: AtomicUsize,
     /// The number of replicas that reject all access because they are loading or damaged.
     pub(crate) closed: Arc<AtomicUsize>,
+    /// The memory that writes may use.
+    pub budget: Arc<MemoryBudget>,
     /// The keys read from bounded replicated tables.
     pub(crate) read_hints: Arc<HintBuffer>,
     /// The state of the node's memory limit.

@@ -3,6 +3,7 @@
 use crate::event::TableId;
 use crate::group::Occupied;
 use crate::index_id::IndexId;
+use crate::memory::Shortage;
 
 /// An error from the store. Nothing was applied, except possibly with `OutcomeUnknown`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,6 +92,9 @@ pub enum StoreError {
         /// The maximum length.
         limit: usize,
     },
+    /// A write does not fit in the memory of this node, or of another that has a replica. Reads and deletes continue.
+    #[error("not enough memory for the write: {0}")]
+    OutOfMemory(Shortage),
     /// The two tables cannot be swapped.
     #[error(
         "the two tables cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size"

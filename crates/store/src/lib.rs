@@ -74,6 +74,7 @@ mod large;
 mod lease;
 mod limits;
 mod lock;
+pub mod memory;
 mod moved;
 mod old_versions;
 pub mod op;

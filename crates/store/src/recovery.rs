@@ -5,6 +5,7 @@
 //! the commit clock, so new commits on loaded tables are newer than anything that is still to be loaded.
 
 mod loading;
+mod logged_ops;
 mod reapply;
 mod salvage;
 mod snapshot_salvage;
@@ -20,6 +21,7 @@ use mnemon_disc::{DataDirectory, DiscError, LogConfig, StreamId};
 
 pub(crate) use loading::TableLoad;
 pub use loading::{LoadFailure, LoadProgress, Loading, StopLoading};
+use logged_ops::LoggedOps;
 pub use salvage::{Salvaged, SalvagedTable};
 pub use snapshot_salvage::DamagedSnapshot;
 
@@ -55,7 +57,7 @@ struct Replay {
     broken: HashMap<TableId, StoreError>,
     indexes: HashMap<TableId, BTreeSet<IndexId>>,
     /// For each table, the log entries that are not in its checkpoint, in order.
-    logged: HashMap<TableId, Vec<LoggedOp>>,
+    logged: HashMap<TableId, LoggedOps>,
     /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
     cleared: HashMap<TableId, u64>,
     /// The clocks of the entries seen so far, per table. Used to skip entries that a checkpoint copied to the
@@ -99,8 +101,8 @@ impl Replay {
     /// Whether an entry with this clock was already seen for the table, and records the clock as seen.
     /// Duplicates occur because checkpoints copy entries to the end of the log.
     fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
-        let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
-        let clocks = || logged.iter().map(|logged| logged.clock).collect();
+        let logged = self.logged.get(&table);
+        let clocks = || logged.into_iter().flat_map(LoggedOps::iter).map(|logged| logged.clock).collect();
         !self.carried.entry(table).or_insert_with(clocks).insert(clock)
     }
 }

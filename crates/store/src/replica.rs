@@ -22,6 +22,7 @@ use crate::eviction::Victims;
 use crate::guarded_change::GuardedChange;
 use crate::index_id::IndexId;
 use crate::journal::Appended;
+use crate::memory::{Replication, admit_commit, admit_op};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
 use crate::schema_job::SchemaJob;
@@ -199,7 +200,7 @@ pub type OpResult = (u64, Result<Outcome, OpError>);
 ///
 /// A commit or schema change has been submitted when its call returns. Later calls are ordered after it, and
 /// dropping a pending result does not cancel it. A pending result completes when this replica has applied the
-/// commit.
+/// commit. A commit [reserves its memory](crate::memory) before it is submitted.
 pub trait Replica: Send + Sync + 'static {
     /// Returns this replica's rows, for reads and snapshots. All writes must go through commits.
     fn store(&self) -> &Store;
@@ -294,7 +295,12 @@ impl Replica for LocalReplica {
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        self.0.result(self.0.commit_logged(commit, Precondition::NONE), Synced::with_deadline)
+        match admit_commit(&self.0, commit, Replication::None) {
+            Ok(_reservation) => {
+                self.0.result(self.0.commit_logged(commit, Precondition::NONE), Synced::with_deadline)
+            }
+            Err(refused) => CommitResult::Ready(Err(refused)),
+        }
     }
 
     fn commit_prepared(
@@ -304,7 +310,12 @@ impl Replica for LocalReplica {
         time_ms: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
-        self.0.result(self.0.commit_one_logged(copy, given, time_ms, op), Synced::with_deadline)
+        match admit_op(&self.0, copy, op, Replication::None) {
+            Ok(_reservation) => {
+                self.0.result(self.0.commit_one_logged(copy, given, time_ms, op), Synced::with_deadline)
+            }
+            Err(refused) => CommitResult::Ready(Err(refused)),
+        }
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {

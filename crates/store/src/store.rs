@@ -15,6 +15,7 @@ use crate::event::{Batch, Change, Reporting, Sink, TableId};
 use crate::hash_rows::Hasher;
 use crate::journal::{Appended, Journal};
 use crate::limits::Limits;
+use crate::memory::MemoryBudget;
 use crate::op::{Op, Outcome};
 use crate::precondition::Precondition;
 use crate::receipts::Receipts;
@@ -69,6 +70,8 @@ pub struct Store {
     pub pending: PendingWrites,
     /// The results of recent commits that other nodes have requested.
     pub receipts: Receipts,
+    /// The memory budget, which all stores of a catalog share.
+    pub memory: Arc<MemoryBudget>,
 }
 
 impl Store {
@@ -79,6 +82,7 @@ impl Store {
         Self {
             copies: ArcSwap::from_pointee(Tables::with_hasher(Hasher::with_seeds(a, b, c, d))),
             any_bounded: AtomicBool::new(false),
+            memory: config.counters.budget.clone(),
             counters: config.counters,
             changing_copies: Mutex::new(()),
             clock: CachePadded::default(),

@@ -44,7 +44,7 @@ pub struct Catalog {
     pub(crate) directory: Arc<SharedDirectory>,
     pub(crate) router: Arc<Router>,
     admin: Arc<Admin>,
-    maintenance: Maintenance,
+    maintenance: Arc<Maintenance>,
     loads: Loads,
     group_hash_seed: Mutex<[u64; 4]>,
     pub(crate) backup_handler: BackupHandlerCell,

@@ -1,5 +1,6 @@
 //! Errors of table operations.
 
+use mnemon_store::memory::Shortage;
 use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
 use crate::directory::{database_number, partition_number};
@@ -223,6 +224,10 @@ pub enum TableError {
     /// The disk is full. Reads continue, and writes resume once space is available.
     #[error("{0}")]
     DiscFull(StoreError),
+    /// The write does not fit in the memory of a node that has the table. Reads and deletes continue, and writes
+    /// resume once memory is available.
+    #[error("{}", StoreError::OutOfMemory(.0.clone()))]
+    OutOfMemory(Shortage),
     /// The operation may or may not have taken effect, for example because the disk failed after the commit
     /// was applied, or the quorum was lost after it was proposed.
     #[error("{0}")]
@@ -307,6 +312,7 @@ impl TableError {
                 | Self::Loading { .. }
                 | Self::SnapshotExpired(_)
                 | Self::DiscFull(_)
+                | Self::OutOfMemory(_)
                 | Self::NoQuorum(_)
                 | Self::Store(StoreError::DiscBusy(_))
         )
@@ -367,6 +373,7 @@ impl From<StoreError> for TableError {
             StoreError::Conflict { .. } => Self::Conflict,
             expired @ StoreError::SnapshotExpired(_) => Self::SnapshotExpired(expired),
             full @ StoreError::DiscFull(_) => Self::DiscFull(full),
+            StoreError::OutOfMemory(shortage) => Self::OutOfMemory(shortage),
             unknown @ StoreError::OutcomeUnknown(_) => Self::OutcomeUnknown(unknown),
             missing @ StoreError::NoQuorum(_) => Self::NoQuorum(missing),
             StoreError::Loading(table) => Self::Loading { table: unnamed(table), percent: 0 },

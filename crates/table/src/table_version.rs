@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use mnemon_derive::ThreadSafe;
+use mnemon_store::memory::MemoryBudget;
 use mnemon_store::{
     CommitResult, Durability, Expiry, Replica, SchemaChange, Snapshot, Store, StoreError, TableId,
     TableReplica,
@@ -247,6 +248,13 @@ impl TableVersion {
         self.synced.store(is_synced, Ordering::SeqCst);
         self.has_collated_key.store(!schema.collation(0).is_plain(), Ordering::SeqCst);
         self.schema.store(Arc::new(schema));
+    }
+
+    /// The memory budget of this node.
+    #[must_use]
+    #[inline]
+    pub fn memory_budget(&self) -> &Arc<MemoryBudget> {
+        &self.store().memory
     }
 
     /// The store of the rows or, for a remote table, of its placeholder. It provides the table's time.

@@ -6,7 +6,7 @@ use std::ffi::c_long;
 use std::process::Command;
 
 use libmimalloc_sys::mi_option_get;
-use mnemon_allocator::keep_freed_memory;
+use mnemon_allocator::{keep_freed_memory, release_freed_memory};
 
 const VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
 
@@ -26,6 +26,7 @@ fn main() {
                 assert!(status.success(), "with a delay of {delay}");
             }
             the_purge_delay_is_set_only_when_single_threaded();
+            std::thread::spawn(freed_memory_is_released_on_request).join().expect("it passes");
         }
     }
 }
@@ -43,4 +44,16 @@ fn the_purge_delay_is_set_only_when_single_threaded() {
     assert_eq!(delays(), if is_linux { [10_000, 1] } else { [10, 10] });
     let other = std::thread::spawn(keep_freed_memory);
     assert!(!other.join().expect("it does not panic"), "there was another thread");
+}
+
+fn freed_memory_is_released_on_request() {
+    let resident_kib = || -> Option<u64> {
+        let status = std::fs::read_to_string("/proc/self/status").ok()?;
+        status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()
+    };
+    let blocks = std::hint::black_box(vec![vec![1_u8; 60_000]; 1_000]);
+    let Some(before) = resident_kib() else { return };
+    drop(blocks);
+    release_freed_memory();
+    assert!(resident_kib().is_some_and(|after| after + 40_000 < before), "{before} KiB before");
 }

@@ -272,7 +272,7 @@ fn an_import_stops_at_max_memory() {
     let rows: String = (0..20_000).map(|number| format!("{number},{number:0200}\n")).collect();
     let path = data.join("rows.csv");
     std::fs::write(&path, format!("key,value\n{rows}")).expect("the directory is writable");
-    refused(&node, &["ctl", "import", "db0", path.to_str().expect("UTF-8")], "--max-memory");
+    refused(&node, &["ctl", "import", "db0", path.to_str().expect("UTF-8")], "max_memory");
     assert!((1..=6_000).contains(&records(&node, "db0").len()));
 }
 

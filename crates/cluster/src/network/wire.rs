@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 /// The last byte of a message gives its type: a Raft message (preceded by the group number), a pub/sub message,
-/// a process message, gossip or read hints.
+/// a process message, gossip, read hints or a memory report.
 pub(crate) const CONSENSUS: u8 = 1;
 
 pub(crate) const PUBLISHED: u8 = 2;

@@ -5,12 +5,14 @@
 //! them.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_links::{Class, Links, WORKERS_MAX};
 use mnemon_platform::ThreadRuntime;
 use mnemon_platform::thread::{self, JoinHandle};
 use mnemon_store::group::slot_of;
+use mnemon_store::memory::MemoryBudget;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
@@ -33,12 +35,13 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Starts the workers of `links`. A single worker would only add a hand-over to each request, so none is started then.
-    pub(crate) fn start(count: usize, links: &Links) -> io::Result<Self> {
+    pub(crate) fn start(count: usize, links: &Links, memory: &Arc<MemoryBudget>) -> io::Result<Self> {
         let (mut workers, mut runtimes) = (Self::default(), Vec::new());
         for index in (0..count.min(WORKERS_MAX)).filter(|_| count > 1) {
             let (name, (stop, stopped)) = (format!("groups-{index}"), oneshot::channel());
             let runtime =
                 ThreadRuntime::build(Builder::new_current_thread().enable_all().thread_name(&name))?;
+            runtime.handle().spawn(memory.release_requests().serve());
             runtimes.push(runtime.handle().clone());
             workers.stop_senders.push(stop);
             let run = move || runtime.run(async { drop(stopped.await) }, BLOCKING_WITHIN);

@@ -10,6 +10,7 @@ use mnemon_replica::{RaftReplica, Shortage};
 use mnemon_store::Replica as _;
 use mnemon_table::{Catalog, TableError};
 
+use super::memory::{MEMORY_REPORT, receive_report};
 use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::{Services, forwarding, sentinel, subscribers};
 use crate::eventual;
@@ -160,6 +161,7 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
         }
         Some(GOSSIP_MESSAGE) => peers.receive_gossip(from.node, &message),
         Some(READ_HINTS) => receive_read_hints(catalog, &message),
+        Some(MEMORY_REPORT) => receive_report(catalog, from, &message),
         // Ignore introductions from known members, and message types of newer versions.
         _ => {}
     }

@@ -28,6 +28,18 @@ pub struct Location {
 }
 
 impl Location {
+    /// The segment, and the start and end within it, for storing many locations compactly.
+    #[must_use]
+    pub fn into_parts(self) -> (u64, u32, u32) {
+        (self.segment, self.start, self.end)
+    }
+
+    /// The inverse of [`into_parts`](Self::into_parts).
+    #[must_use]
+    pub fn from_parts(segment: u64, start: u32, end: u32) -> Self {
+        Self { segment, start, end }
+    }
+
     pub(crate) fn new(segment: u64, offset: usize, frame: &Frame<'_>) -> Self {
         let narrow = |offset: usize| u32::try_from(offset).expect("a segment has at most 1 GiB");
         Self { segment, start: narrow(offset), end: narrow(offset + frame_len(frame.payload.len())) }

@@ -134,7 +134,7 @@ pub(super) async fn commit(tables: &Tables, steps: &Term, context: &Context) -> 
     let (log, steps) = (&log, &Vec::from_iter(log.iter().map(Logged::step)));
     let body = |transaction: Transaction| async move {
         context.check_groups(tables, steps).await?;
-        let results = replay(tables, &transaction, log).await?;
+        let results = replay(&transaction, log).await?;
         context.prepare_commit(tables, &transaction, steps).await.map(|()| results)
     };
     let results = tables.catalog.transaction(body).await?;
@@ -155,7 +155,7 @@ impl<'t> ReadRequest<'t> {
     }
 
     pub(super) async fn run(&self, tables: &Tables, transaction: &Transaction) -> Result<Found, ReplayError> {
-        replay(tables, transaction, &self.log).await?;
+        replay(transaction, &self.log).await?;
         let (read, table) = (self.wanted.read()?, self.wanted.table.clone());
         let objects = read.run_in_transaction(transaction, &table).await?;
         let token = Some(content_token(&objects));
@@ -194,11 +194,7 @@ impl<'t> ReadRequest<'t> {
 }
 
 /// Runs the steps in order and returns the results of the writes.
-pub(super) async fn replay(
-    tables: &Tables,
-    transaction: &Transaction,
-    log: &[Logged<'_>],
-) -> Result<Vec<Term>, ReplayError> {
+pub(super) async fn replay(transaction: &Transaction, log: &[Logged<'_>]) -> Result<Vec<Term>, ReplayError> {
     let mut results: Vec<Term> = Vec::new();
     for logged in log {
         match logged {
@@ -209,7 +205,7 @@ pub(super) async fn replay(
                 }
             }
             Logged::Write(step) => {
-                results.push(step.write(tables)?.run_in_transaction(transaction, &step.table).await?.into());
+                results.push(step.write()?.run_in_transaction(transaction, &step.table).await?.into());
             }
         }
     }

@@ -59,7 +59,7 @@ pub(super) async fn finish(
         let (log, all) = (&log, &all);
         async move {
             context.check_groups(tables, all).await?;
-            let results = replay(tables, &transaction, log).await?;
+            let results = replay(&transaction, log).await?;
             context.prepare_commit(tables, &transaction, all).await?;
             Ok(results)
         }
@@ -113,7 +113,7 @@ async fn run<T, F: Future<Output = Result<T, ReplayError>>>(
         }
         let (transaction, work) = (attempt.transaction.clone(), &work);
         let steps = |transaction: Transaction| async move {
-            replay(tables, &transaction, missing).await?;
+            replay(&transaction, missing).await?;
             work(transaction).await
         };
         let outcome = transaction.nested(steps).await;

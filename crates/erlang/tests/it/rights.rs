@@ -1,7 +1,6 @@
 //! Per-table permissions, and behaviour at the memory limit.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use mnemon_erlang::Rights;
 use mnemon_term::{Record, Term};
@@ -9,9 +8,7 @@ use mnemon_term::{Record, Term};
 use crate::node::Server;
 
 /// `users` is read-only, `log` is write-only, and `own` allows both.
-struct Limited {
-    has_memory: Arc<AtomicBool>,
-}
+struct Limited;
 
 impl Rights for Limited {
     fn may_read(&self, table: &str) -> bool {
@@ -25,28 +22,22 @@ impl Rights for Limited {
     fn may_call(&self) -> bool {
         true
     }
-
-    fn has_memory(&self) -> bool {
-        self.has_memory.load(Ordering::Relaxed)
-    }
 }
 
-async fn start() -> Option<(Server, Arc<AtomicBool>)> {
-    let has_memory = Arc::new(AtomicBool::new(true));
-    let server =
-        Server::start_with(Arc::new(Limited { has_memory: has_memory.clone() }), |config| config).await?;
+async fn start() -> Option<Server> {
+    let server = Server::start_with(Arc::new(Limited), |config| config).await?;
     for name in ["users", "log", "own", "secrets"] {
         let table =
             server.catalog.admin().create(server.catalog.schema(name).build().expect("a schema")).await;
         let record = Record::new(&[Term::from(1), Term::from(1)]).expect("a record");
         table.expect("it is new").write(record.as_ref()).await.expect("it fits");
     }
-    Some((server, has_memory))
+    Some(server)
 }
 
 #[tokio::test]
 async fn table_permissions_are_enforced() {
-    let Some((server, _)) = start().await else { return };
+    let Some(server) = start().await else { return };
     server
         .run(
             "{ok, [log, own, users]} = Call(mnemon, tables),
@@ -72,13 +63,13 @@ async fn table_permissions_are_enforced() {
 
 #[tokio::test]
 async fn without_memory_records_are_deleted_and_not_written() {
-    let Some((server, has_memory)) = start().await else { return };
-    has_memory.store(false, Ordering::Relaxed);
+    let Some(server) = start().await else { return };
+    server.catalog.maintenance().memory().set_limits(1, 0);
     server
         .run(
             "[{error, {no_memory, _}} = Call(own, Request)
-              || Request <- [{write, {own, 2, 2}}, {insert_new, {own, 2, 2}}, {update_counter, 1, 1}]],
-             {error, {no_memory, _}} = Call(mnemon, {transaction, [], [{own, {delete, 1}}, {own, {write, {own, 2, 2}}}]}),
+              || Request <- [{write, {own, 2, 2}}, {insert_new, {own, 2, 2}}, {update_counter, 2, 1}]],
+             {error, {no_memory, _}} = Call(mnemon, {transaction, [], [{own, {delete, 3}}, {own, {write, {own, 2, 2}}}]}),
              {ok, [1]} = Call(own, all_keys),
              ok = Call(own, {delete, 1})",
         )

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mnemon_backup::Scope;
 use mnemon_node::NodeError;
+use mnemon_store::memory::MemoryGauge;
 use mnemon_store::{Clock, Durability};
 use mnemon_table::schema::Storage;
 
@@ -74,6 +75,13 @@ impl NodeBuilder {
     #[deprecated = "use `default_durability`, which also applies to new tables"]
     pub fn database_durability(self, durability: Durability) -> Self {
         self.default_durability(durability)
+    }
+
+    /// The source of the figures by which writes fail with [`OutOfMemory`](crate::Error::OutOfMemory). Default: the
+    /// memory of the machine or cgroup. Pass [`SystemMemory`](crate::SystemMemory) with a function that makes your
+    /// allocator return freed memory, or `|| None` to disable the limit.
+    pub fn memory_gauge(self, gauge: impl MemoryGauge) -> Self {
+        Self(self.0.memory_gauge(gauge))
     }
 
     /// Total memory for all disk-only tables, in bytes. Half caches blocks read from disk, and half buffers

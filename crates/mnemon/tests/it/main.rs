@@ -23,6 +23,7 @@ mod layout;
 mod lifecycle;
 mod line;
 mod locks;
+mod memory;
 mod migrations;
 mod mistakes;
 mod mixed_versions;

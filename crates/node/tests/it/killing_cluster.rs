@@ -11,7 +11,7 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 16] = [
+const PROCESSES: [&str; 17] = [
     "eventual",
     "groups",
     "identity",
@@ -19,6 +19,7 @@ const PROCESSES: [&str; 16] = [
     "removal",
     "cleanup",
     "read-hints",
+    "memory",
     "outages",
     "damage",
     "timeouts",

@@ -12,20 +12,24 @@ struct Names {
     /// The lowest of these applies.
     limits: &'static [&'static str],
     used: &'static str,
-    /// The page cache fields in `memory.stat`.
-    files: [&'static str; 2],
+    /// The fields of `memory.stat` for the page cache and the kernel's other caches.
+    files: &'static [&'static str],
+    /// The fields for the anonymous pages that are charged, and for those that are in use.
+    anonymous: [[&'static str; 2]; 2],
 }
 
 const VERSION_1: Names = Names {
     limits: &["memory.limit_in_bytes"],
     used: "memory.usage_in_bytes",
-    files: ["total_inactive_file ", "total_active_file "],
+    files: &["total_inactive_file ", "total_active_file "],
+    anonymous: [["total_inactive_anon ", "total_active_anon "], ["total_rss ", "total_shmem "]],
 };
 const VERSION_2: Names = Names {
     // Above `memory.high`, the kernel throttles the process until it barely runs.
     limits: &["memory.max", "memory.high"],
     used: "memory.current",
-    files: ["inactive_file ", "active_file "],
+    files: &["inactive_file ", "active_file ", "slab_reclaimable "],
+    anonymous: [["inactive_anon ", "active_anon "], ["anon ", "shmem "]],
 };
 
 /// The cgroups that limit this process. Systems other than Linux have none.
@@ -60,8 +64,11 @@ fn group(directory: &Path, names: &Names) -> Option<MemoryUsage> {
     let limit = names.limits.iter().filter_map(|name| number(name)).min()?;
     let stat = read("memory.stat").unwrap_or_default();
     let of = |name: &&str| stat.lines().find_map(|line| line.strip_prefix(*name)?.trim().parse::<u64>().ok());
-    let files: u64 = names.files.iter().filter_map(of).sum();
-    Some(MemoryUsage { limit, used: number(names.used).unwrap_or(0).saturating_sub(files) })
+    let sum = |names: &[&str]| names.iter().filter_map(of).sum::<u64>();
+    // The freed parts of huge pages stay charged until the kernel needs them.
+    let [charged, in_use] = names.anonymous.map(|names| sum(&names));
+    let reclaimable = sum(names.files) + charged.saturating_sub(in_use);
+    Some(MemoryUsage { limit, used: number(names.used).unwrap_or(0).saturating_sub(reclaimable) })
 }
 
 #[cfg(test)]
@@ -90,7 +97,7 @@ mod tests {
             ("system.slice/mnemon.service/memory.current", "900\n"),
             (
                 "system.slice/mnemon.service/memory.stat",
-                "anon 500\nfile 400\ninactive_file 300\nactive_file 100\n",
+                "anon 500\nfile 380\ninactive_file 300\nactive_file 80\nslab_reclaimable 20\n",
             ),
             ("other/memory.max", "1\n"),
         ];
@@ -112,6 +119,15 @@ mod tests {
         with_files("groups-1", &files, |root| {
             let own = "5:cpu,cpuacct:/docker/abc\n4:hugetlb,memory:/docker/abc\n0::/docker/abc\n";
             assert_eq!(groups(root, own), [MemoryUsage { limit: 4096, used: 3900 }]);
+        });
+    }
+
+    #[test]
+    fn the_freed_parts_of_huge_pages_are_not_in_use() {
+        let stat = "anon 500\nshmem 100\ninactive_anon 700\nactive_anon 100\n";
+        let files = [("memory.max", "1000"), ("memory.current", "850"), ("memory.stat", stat)];
+        with_files("groups-huge", &files, |root| {
+            assert_eq!(groups(root, "0::/\n"), [MemoryUsage { limit: 1000, used: 650 }]);
         });
     }
 

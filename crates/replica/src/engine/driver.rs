@@ -162,8 +162,12 @@ impl Driver {
             engine.replay()?;
         }
         let (mut first, mut next_tick_ms) = (None, None);
+        let mut releases = None;
         while let State::Running(engine) = &mut **state {
             engine.context.shared.stall.set_working(true);
+            releases
+                .get_or_insert_with(|| engine.context.shared.store.memory.release_requests())
+                .serve_pending();
             engine.apply_committed(Runner::Thread)?;
             if let Some(work) = engine.postponed.take() {
                 engine.process_ready(work)?;

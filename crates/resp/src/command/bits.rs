@@ -92,7 +92,8 @@ impl Combine {
     fn combine(self, bodies: &[&[u8]]) -> Vec<u8> {
         let len = bodies.iter().map(|body| body.len()).max().unwrap_or_default();
         let Some((first, rest)) = bodies.split_first() else { return Vec::new() };
-        let mut combined = first.to_vec();
+        let mut combined = Vec::with_capacity(len);
+        combined.extend_from_slice(first);
         combined.resize(len, 0);
         if self == Self::Not {
             combined.iter_mut().for_each(|byte| *byte = !*byte);
@@ -120,12 +121,17 @@ pub(super) fn bitop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     }
 }
 
-fn decide_bitop<'a>(_: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
+fn decide_bitop<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
     if rows.iter().flatten().any(|row| row.as_collection().is_some()) {
         return Decision::Answered(error_reply::WRONG_TYPE);
     }
     let bodies: Vec<&[u8]> = rows.iter().map(|row| row.as_ref().map(Row::body).unwrap_or_default()).collect();
-    let combined = Combine::named(arg(args, 1)).unwrap_or(Combine::Or).combine(&bodies);
+    let longest = bodies.iter().map(|body| body.len()).max().unwrap_or_default();
+    Decision::reserving(table, longest, || store_combined(args, &bodies))
+}
+
+fn store_combined<'a>(args: Args<'a>, bodies: &[&[u8]]) -> Decision<'a> {
+    let combined = Combine::named(arg(args, 1)).unwrap_or(Combine::Or).combine(bodies);
     let key = bytes(args, 2);
     if combined.is_empty() {
         let delete = Op::Delete { key, cause: Cause::Delete, version: 0 };

@@ -118,6 +118,13 @@ pub(crate) enum Decision<'a> {
     CommitAcross(Vec<TableOp<'a>>, FinishMany),
 }
 
+impl Decision<'_> {
+    /// Decides with `bytes` of memory reserved for the values that `decide` builds.
+    pub(crate) fn reserving(table: &Table, bytes: usize, decide: impl FnOnce() -> Self) -> Self {
+        crate::memory::reserve(table, bytes).map_or_else(Self::Answered, |_reservation| decide())
+    }
+}
+
 impl<'a> Plan<'a> {
     /// The keys that the plan reads or writes, as far as they are known. `None` stands for all keys.
     pub(crate) fn keys(&self) -> Vec<Option<&[u8]>> {

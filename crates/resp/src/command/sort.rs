@@ -18,6 +18,8 @@ use crate::script::workspace::Workspace;
 const NOT_A_DOUBLE: Answer = Answer::error("ERR One or more scores can't be converted into double");
 /// Maximum number of elements sorted on the I/O thread.
 const MAX_INLINE_ELEMENTS: usize = 2_000;
+/// The memory of a copied value, apart from its bytes.
+const COPY_BYTES: usize = 32;
 
 #[derive(Default)]
 struct Options<'a> {
@@ -106,6 +108,7 @@ fn lookup_pattern(
     element: &[u8],
 ) -> Result<Option<Vec<u8>>, Answer> {
     if pattern == b"#" {
+        let _reservation = workspace.reserve(element.len() + COPY_BYTES)?;
         return Ok(Some(element.to_vec()));
     }
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return Ok(None) };
@@ -116,13 +119,14 @@ fn lookup_pattern(
         None => (behind, None),
     };
     let row = workspace.read(&[prefix, element, suffix].concat())?;
-    Ok(match (row, field) {
-        (Some(row), Some(field)) => {
-            of_row::<Hash>(Some(&row)).ok().flatten().and_then(|hash| hash.get(field)).map(<[u8]>::to_vec)
-        }
-        (Some(row), None) if row.as_collection().is_none() => Some(row.body().to_vec()),
+    let value = match (&row, field) {
+        (Some(row), Some(field)) => of_row::<Hash>(Some(row)).ok().flatten().and_then(|hash| hash.get(field)),
+        (Some(row), None) if row.as_collection().is_none() => Some(row.body()),
         _ => None,
-    })
+    };
+    // Every element may name the same large value.
+    let _reservation = workspace.reserve(value.map_or(0, <[u8]>::len) + COPY_BYTES)?;
+    Ok(value.map(<[u8]>::to_vec))
 }
 
 /// Parses a number like C's `strtod`: parsing stops at a NUL byte, and an empty string is 0.
@@ -164,6 +168,9 @@ pub(super) fn sort(workspace: &mut Workspace<'_>, args: Args<'_>) -> Answer {
 fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answer> {
     let mut options = Options::of(args)?;
     let row = workspace.read(arg(args, 1))?;
+    // The elements, and their sort keys.
+    let copy_bytes = |of: &Arc<Collection>| 2 * (of.memory() + of.len() * COPY_BYTES);
+    let reservation = workspace.reserve(row.as_ref().and_then(Row::as_collection).map_or(0, copy_bytes))?;
     let (elements, has_order) = elements_of(row.as_ref())?;
     if elements.len() > MAX_INLINE_ELEMENTS && !workspace.may_take_long() {
         return Ok(Answer::NULL);
@@ -199,6 +206,7 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     if options.descending && !matches!(sought, SortKeys::Order) {
         places.reverse();
     }
+    drop(reservation);
     let mut found = Vec::new();
     for place in limited(places, options.limit) {
         let element = &elements[place];
@@ -209,6 +217,7 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
             found.push(lookup_pattern(workspace, get, element)?.map(Cow::Owned));
         }
     }
+    let _reservation = workspace.reserve(found.iter().flatten().map(|value| value.len()).sum())?;
     let Some(store) = options.store else {
         let reply =
             |value: Option<Cow<'_, Vec<u8>>>| value.map_or(Reply::Null, |value| Reply::bulk(&**value));

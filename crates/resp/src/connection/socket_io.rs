@@ -18,8 +18,8 @@ use crate::stats::ThreadStats;
 const BATCH_PUSHES: usize = 1_000;
 /// Bytes written to one client before yielding to others on its thread.
 const WRITE_TURN: usize = 4 << 20;
-/// Bytes read between checks of the memory limit.
-const MEMORY_CHECK_BYTES: usize = 1 << 20;
+/// The length from which an incomplete request is refused if the rest does not fit in memory.
+const LONG_REQUEST_BYTES: usize = 1 << 20;
 /// Buffers up to this size do not count towards total client memory.
 const UNTRACKED_BUFFER_BYTES: usize = 128 * 1024;
 
@@ -55,6 +55,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.poll_read(context, hint)
     }
 
+    /// Checks that there is memory for more of a long request, of which `count` bytes have just arrived. If not, writes
+    /// the error reply and returns `false`. All earlier requests must have been answered.
+    #[inline]
+    pub(super) fn admit_input(&mut self, count: usize) -> bool {
+        let is_long = self.input.unread().len() >= LONG_REQUEST_BYTES;
+        let Some(Err(refusal)) = is_long.then(|| crate::memory::reserve(self.session.database(), count))
+        else {
+            return true;
+        };
+        refusal.write(self.session.version(), self.output.buffer());
+        false
+    }
+
     /// Checks whether the connection must close because the client was killed or exceeded a limit.
     ///
     /// # Errors
@@ -87,11 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.record_buffer_size();
         ready!(polled)?;
         ThreadStats::count(&self.stats().bytes_in, count as u64);
-        self.bytes_since_memory_check += count;
-        if self.bytes_since_memory_check >= MEMORY_CHECK_BYTES {
-            self.bytes_since_memory_check = 0;
-            self.host.record_input();
-        }
+        self.host.catalog.maintenance().memory().record_growth(count);
         Poll::Ready(Ok(count))
     }
 

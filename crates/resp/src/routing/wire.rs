@@ -147,7 +147,9 @@ pub(super) fn append_reply(
 ) {
     let image = match answer {
         None => ReplyImage::NoReplica,
-        Some(Answer::Failed(failure, text)) => ReplyImage::Failed(*failure, text),
+        Some(Answer::Failed(failure, text)) if *failure != Failure::OutOfMemory => {
+            ReplyImage::Failed(*failure, text)
+        }
         Some(Answer::WrongType) => ReplyImage::WrongType,
         Some(answer) => {
             scratch.clear();

@@ -102,8 +102,13 @@ impl CrossGroupRows {
             return Ok(Ok(Outcome::Row(self.row(table, key)?)));
         }
         let extent = if table.is_database() && replaces(&op) { Extent::Location } else { Extent::Whole };
-        let table = self.load(table, key, extent)?;
-        Ok(self.attempt.write(table, op, extent))
+        let id = self.load(table, key, extent)?;
+        let row = if extent == Extent::Whole { self.attempt.row(id, key) } else { None };
+        let reserved = table.memory_budget().reserve_in_overlay(&op, row.as_ref());
+        let _reservation = reserved.map_err(|cause| self.interrupt(TableError::from(cause)))?;
+        // A row that is still referenced cannot be changed in place.
+        drop(row);
+        Ok(self.attempt.write(id, op, extent))
     }
 
     /// The rows that a command is expected to use. Returns `None` for `SWAPDB` and `FLUSHALL`, which may use local

@@ -256,6 +256,7 @@ impl Executor<'_> {
                 .and_then(|rows| rows.size_with(overlay))
                 .map_err(|error| error_reply::from_table_error(&error))
         };
+        let _reservation;
         let outcome = match &op {
             Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
             Op::Count => Ok(Outcome::Int(size(&self.commit.overlay)?)),
@@ -271,9 +272,14 @@ impl Executor<'_> {
             _ => {
                 let key = op.key().ok_or(NOT_ALLOWED)?;
                 self.check_partition(key)?;
-                if !replaces(&op) {
-                    self.commit.load(origin, key)?;
-                }
+                let row = if replaces(&op) { None } else { self.commit.load(origin, key)? };
+                _reservation = table.memory_budget().reserve_in_overlay(&op, row).map_err(|cause| {
+                    let cause = TableError::from(cause);
+                    let refusal = Answer::refused(&cause);
+                    // The earlier operations of the same command must not be committed.
+                    self.commit.unavailable = Some(Box::new(cause));
+                    refusal
+                })?;
                 let now_ms = self.commit.now_ms(table);
                 self.commit.overlay.apply(id, Kind::Set, &op, now_ms)
             }

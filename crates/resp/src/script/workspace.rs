@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mnemon_channels::Kind;
 use mnemon_script::{ScriptError, Stop};
+use mnemon_store::memory::Reservation;
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::diagnostics::PendingAudit;
 use mnemon_table::{Contender, Table, TableError};
@@ -401,6 +402,14 @@ impl<'h> Workspace<'h> {
         executor.row(executor.database, key)
     }
 
+    /// Reserves memory for values that a command is about to build.
+    ///
+    /// # Errors
+    /// Returns the error reply for the client.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<Reservation, Answer> {
+        crate::memory::reserve(&self.database, bytes)
+    }
+
     /// Changes a row of the selected database.
     ///
     /// # Errors
@@ -425,7 +434,7 @@ impl<'h> Workspace<'h> {
         // As in Redis, a script that has begun to write may finish, because its earlier writes would be committed.
         if command.has(flag::DENYOOM)
             && self.bytes == 0
-            && let Some(refusal) = self.host.oom_error(args.extent())
+            && let Some(refusal) = self.host.oom_error()
         {
             return Some(refusal);
         }

@@ -27,6 +27,7 @@ pub(super) fn start(
 ) -> Result<(JoinHandle<()>, Handle), RespError> {
     let name = format!("resp-{number}");
     let failed = |cause| RespError::Thread { name: name.clone(), cause };
+    let releases = host.catalog.maintenance().memory().release_requests();
     let mut builder = Builder::new_current_thread();
     builder
         .enable_all()
@@ -34,6 +35,7 @@ pub(super) fn start(
         .thread_name(format!("{name}-query"));
     let runtime = ThreadRuntime::build(&mut builder).map_err(failed)?;
     let handle = runtime.handle().clone();
+    handle.spawn(releases.serve());
     let run = move || {
         reduce_timer_slack();
         let main = async {

@@ -129,11 +129,11 @@ impl Session {
     }
 
     /// The out-of-memory error, if the command allocates and memory is short.
-    pub(super) fn oom_error(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
+    pub(super) fn oom_error(&self, command: &Command) -> Option<Answer> {
         let demands = |command: &Command| command.has(flag::DENYOOM);
         let needs =
             || demands(command) || command.name == "exec" && self.queues(|command, _| demands(command));
-        let refusal = self.host.oom_error(args.extent()).filter(|_| needs())?;
+        let refusal = (self.host.is_over_memory() && needs()).then(|| self.host.oom_error())??;
         self.host.stats.limits.hit(
             crate::limit::Limit::Memory,
             &self.client_handle.peer,

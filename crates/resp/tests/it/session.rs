@@ -15,6 +15,7 @@ mod join;
 mod key;
 mod late;
 mod loading;
+mod memory;
 mod newer_options;
 mod random;
 mod sort;

@@ -25,7 +25,7 @@ use crate::gate::Damage;
 use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
-use crate::recovery::{LoggedOp, swap};
+use crate::recovery::{LoggedOp, LoggedOps, swap};
 use crate::row_image;
 use crate::store::Store;
 
@@ -73,7 +73,7 @@ impl fmt::Display for LoadFailure {
 pub(crate) struct TableLoad {
     pub(super) copy: Arc<TableReplica>,
     pub(super) checkpoint: Option<TableFiles>,
-    pub(super) logged: Vec<LoggedOp>,
+    pub(super) logged: LoggedOps,
     pub(super) indexes: BTreeSet<IndexId>,
     /// The error, if the table's on-disk rows cannot be read.
     pub(super) broken: Option<StoreError>,
@@ -90,7 +90,7 @@ impl TableLoad {
         indexes: Vec<IndexId>,
     ) -> Self {
         let indexes = indexes.into_iter().collect();
-        Self { copy, checkpoint, logged: Vec::new(), indexes, broken: None, swapped: Vec::new() }
+        Self { copy, checkpoint, logged: LoggedOps::default(), indexes, broken: None, swapped: Vec::new() }
     }
 
     /// Whether the table has nothing to load.
@@ -119,6 +119,7 @@ impl TableLoad {
     ) -> Result<(), StoreError> {
         for (position, entry) in entries.iter().enumerate() {
             apply(store, &self.copy, entry.home, &read_entry(log, entries, position)?)?;
+            store.memory.release_if_low();
             if self.copy.is_disc_only() {
                 store.flush_loading(&self.copy, entry.clock)?;
             }
@@ -300,7 +301,8 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         }
         if load.swapped.is_empty() {
             let mut log = EntryReader::new(self.disc.clone(), self.node);
-            let read = |position| read_entry(&mut log, &load.logged, position).ok().map(Arc::from);
+            let logged = Vec::from_iter(load.logged.iter());
+            let read = |position| read_entry(&mut log, &logged, position).ok().map(Arc::from);
             copy.set_damage(Damage::of_load(cause, (0..load.logged.len()).map(read).collect()));
         } else {
             self.give_up_swapped(load, cause);
@@ -360,6 +362,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             // Only the first error is reported.
             let _ = reading.damage.set(cause);
         }
+        self.store.memory.release_if_low();
         self.store.flush_trees_if_due()?;
         // Do not wait for blocks that will never be started.
         let blocks = reading.checkpoint.blocks();
@@ -384,7 +387,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
             }
-            match load.apply(self.store, &mut log, entries) {
+            match load.apply(self.store, &mut log, &entries) {
                 // A checkpoint may have purged the entries of a table that was dropped meanwhile.
                 Err(_) if self.store.copy(copy.id()).is_err() => return Ok(()),
                 applied => applied?,

@@ -120,7 +120,7 @@ impl Store {
             let load =
                 TableLoad { copy, checkpoint: None, logged, indexes, broken: None, swapped: Vec::new() };
             load.drop_obsolete_indexes(self)?;
-            load.apply(self, &mut salvage.entry_reader(), &load.logged)?;
+            load.apply(self, &mut salvage.entry_reader(), &Vec::from_iter(load.logged.iter()))?;
             load.missing_indexes().try_for_each(|index| self.add_index(&load.copy, index))?;
             // Force a new checkpoint of the table, regardless of its contents.
             load.copy.last_logged.fetch_max(replay.clock.max(1), Ordering::SeqCst);

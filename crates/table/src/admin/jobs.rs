@@ -194,9 +194,9 @@ impl Admin {
             Err(cause) => cause,
         };
         tracing::warn!(%job, table, what, %cause, "table change failed");
-        // Repeating a copy would keep a full disk full.
+        // Repeating a copy would keep a full disk or memory full.
         let is_transient = cause.is_retryable()
-            && !matches!(cause, TableError::DiscFull(_))
+            && !matches!(cause, TableError::DiscFull(_) | TableError::OutOfMemory(_))
             && !self.directory().has_lost_rows(table);
         if is_transient { Verdict::Interrupted(cause.into()) } else { Verdict::Failed(cause.into()) }
     }

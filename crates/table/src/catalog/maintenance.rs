@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mnemon_derive::ThreadSafe;
+use mnemon_store::memory::MemoryBudget;
 use mnemon_store::{ClockEvent, RetiredRows, Store};
 
 use crate::directory::{LocalGroup, SharedDirectory};
@@ -44,12 +45,24 @@ pub struct Maintenance {
     local: Arc<LocalGroup>,
     next_removal: NextRemoval,
     memory_limit: MemoryLimit,
+    memory: Arc<MemoryBudget>,
 }
 
 impl Maintenance {
-    pub(super) fn new(directory: Arc<SharedDirectory>) -> Self {
+    pub(super) fn new(directory: Arc<SharedDirectory>) -> Arc<Self> {
         let local = directory.load().local.clone();
-        Self { directory, local, next_removal: NextRemoval::default(), memory_limit: MemoryLimit::default() }
+        let (next_removal, memory_limit) = (NextRemoval::default(), MemoryLimit::default());
+        let memory = local.store().memory.clone();
+        let maintenance = Arc::new(Self { directory, local, next_removal, memory_limit, memory });
+        maintenance.memory().set_rows(Arc::<Self>::downgrade(&maintenance));
+        maintenance
+    }
+
+    /// The memory that writes may use.
+    #[must_use]
+    #[inline]
+    pub fn memory(&self) -> &Arc<MemoryBudget> {
+        &self.memory
     }
 
     fn store(&self) -> &Store {
@@ -70,8 +83,10 @@ impl Maintenance {
     /// deleted in a separate commit so that writers are not delayed.
     pub fn expire_rows(&self) -> usize {
         let (now_ms, monotonic_ms) = (self.store().now_ms(), self.store().monotonic_ms());
+        let was_written = self.store().take_written();
+        self.memory.maintain(was_written);
         self.enforce_memory_limit();
-        if !self.store().take_written() && self.next_removal.is_later(now_ms, monotonic_ms) {
+        if !was_written && self.next_removal.is_later(now_ms, monotonic_ms) {
             return 0;
         }
         let (mut expired, mut left_ms) = (0, u64::MAX);

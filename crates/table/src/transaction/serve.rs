@@ -117,7 +117,7 @@ impl LocalTable {
         if matches!(answer, Err(TableError::Conflict)) {
             served.0.attempt.lock().report_conflict(&catalog);
         }
-        let mut reply = answer.unwrap_or_else(|refused| Reply::Refused(refused.into()));
+        let mut reply = answer.unwrap_or_else(|refused| Reply::Refused(catalog.router.remote_error(refused)));
         if matches!(step.session, StepSession::OneOfSeveral(_)) && served.0.attempt.lock().clock != clock {
             reply = Reply::Advanced(Box::new(reply));
         }

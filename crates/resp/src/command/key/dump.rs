@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use mnemon_rdb::{RdbError, Value, dump_collection, dump_string, restore};
+use mnemon_rdb::{RdbError, Value, decompressed_bytes, dump_collection, dump_string, restore};
 use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, When};
 use mnemon_table::Table;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Decision, Plan};
-use crate::error_reply;
 use crate::protocol::{Args, Reply};
+use crate::{error_reply, memory};
+
+/// A collection of short elements takes several times the size of its serialized form.
+const COLLECTION_FACTOR: usize = 8;
 
 const BUSY: Answer = Answer::error("BUSYKEY Target key name already exists.");
 const BAD_TTL: Answer = Answer::error("ERR Invalid TTL value, must be >= 0");
@@ -98,6 +101,11 @@ fn op<'a>(table: &Table, args: Args<'a>) -> Result<Op<'a>, Answer> {
     let is_absolute = args.skip(4).iter().any(|option| is("ABSTTL", option));
     let now_ms = table.now_ms();
     let at_ms = if is_absolute { ttl } else { now_ms.saturating_add(ttl) };
+    let decompressed = usize::try_from(decompressed_bytes(arg(args, 3))).unwrap_or(usize::MAX);
+    let is_string = arg(args, 3).first() == Some(&0);
+    let factor = if is_string { 1 } else { COLLECTION_FACTOR };
+    let _reservation =
+        memory::reserve(table, decompressed.saturating_add(arg(args, 3).len()).saturating_mul(factor))?;
     let value = restore(arg(args, 3)).map_err(|cause| match cause {
         RdbError::Checksum => Answer::error("ERR DUMP payload version or checksum are wrong"),
         RdbError::Unsupported(_) => Answer::RawError(format!("ERR Bad data format: {cause}").into_bytes()),

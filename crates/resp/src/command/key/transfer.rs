@@ -10,7 +10,7 @@ use mnemon_store::{Cause, Expiry, Op, Row, TableOp, When};
 use mnemon_table::Table;
 
 use crate::answer::Answer;
-use crate::command::argument::{self, arg, bytes, is};
+use crate::command::argument::{self, arg, is};
 use crate::command::plan::{Context, Decision, Outcomes, Plan, TableKey};
 use crate::error_reply;
 use crate::protocol::Args;
@@ -45,15 +45,15 @@ fn done(outcomes: &mut Outcomes<'_>, answer: Answer) -> Answer {
 
 /// `RENAME key newkey`
 pub(in crate::command) fn rename<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(1).iter().collect(), |_, args, rows| decide_rename(args, rows, false))
+    Plan::Guarded(args.skip(1).iter().collect(), |table, args, rows| decide_rename(table, args, rows, false))
 }
 
 /// `RENAMENX key newkey`
 pub(in crate::command) fn renamenx<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(1).iter().collect(), |_, args, rows| decide_rename(args, rows, true))
+    Plan::Guarded(args.skip(1).iter().collect(), |table, args, rows| decide_rename(table, args, rows, true))
 }
 
-fn decide_rename<'a>(args: Args<'a>, rows: &[Option<Row>], only_new: bool) -> Decision<'a> {
+fn decide_rename<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], only_new: bool) -> Decision<'a> {
     let (from, to) = (arg(args, 1), arg(args, 2));
     let [Some(row), there] = rows else { return Decision::Answered(NO_SUCH_KEY) };
     if only_new && there.is_some() {
@@ -62,11 +62,13 @@ fn decide_rename<'a>(args: Args<'a>, rows: &[Option<Row>], only_new: bool) -> De
     if from == to {
         return Decision::Answered(Answer::OK);
     }
-    let ops = vec![removed(from), copy_op(row, to)];
-    if only_new {
-        return Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::ONE));
-    }
-    Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::OK))
+    Decision::reserving(table, row.body().len(), || {
+        let ops = vec![removed(from), copy_op(row, to)];
+        if only_new {
+            return Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::ONE));
+        }
+        Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::OK))
+    })
 }
 
 /// `COPY source destination [DB destination-db] [REPLACE]`
@@ -117,8 +119,10 @@ fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]
     if is_occupied(from, to, there.as_ref()) && !replaces(args) {
         return Decision::Answered(Answer::ZERO);
     }
-    let ops = vec![TableOp { table: to.id(), op: copy_op(row, arg(args, 2)) }];
-    Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
+    Decision::reserving(from, row.body().len(), || {
+        let ops = vec![TableOp { table: to.id(), op: copy_op(row, arg(args, 2)) }];
+        Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
+    })
 }
 
 /// `MOVE key db`
@@ -139,13 +143,12 @@ pub(in crate::command) fn move_key<'a>(context: &Context<'_>, args: Args<'a>) ->
             return Decision::Answered(Answer::ZERO);
         }
         let key = arg(args, 1);
-        let ops = vec![
-            TableOp {
-                table: from.id(),
-                op: Op::Delete { key: bytes(args, 1), cause: Cause::Delete, version: 0 },
-            },
-            TableOp { table: to.id(), op: copy_op(row, key) },
-        ];
-        Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
+        Decision::reserving(from, row.body().len(), || {
+            let ops = vec![
+                TableOp { table: from.id(), op: removed(key) },
+                TableOp { table: to.id(), op: copy_op(row, key) },
+            ];
+            Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
+        })
     })
 }

@@ -1,13 +1,17 @@
 //! Unions, intersections and differences of sets.
 
+use std::collections::BTreeMap;
+
 use mnemon_store::Row;
 use mnemon_store::collection::Set;
+use mnemon_table::Table;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::collection::{finish_written, key_count, number, of_row, read_all, rows, written};
 use crate::command::plan::{Context, Decision, Outcomes, Plan};
 use crate::error_reply;
+use crate::memory::row_bytes;
 use crate::protocol::{Args, Reply};
 
 /// An operation that combines several sets or sorted sets.
@@ -16,6 +20,21 @@ pub(in crate::command) enum SetOperation {
     Union,
     Intersection,
     Difference,
+}
+
+impl SetOperation {
+    /// The memory of the inputs that bound the size of the result.
+    pub(in crate::command) fn input_bytes(self, rows: &[Option<Row>]) -> usize {
+        let mut sizes = rows.iter().map(row_bytes);
+        match self {
+            // A key may be named several times.
+            Self::Union => {
+                BTreeMap::from_iter(rows.iter().flatten().map(|row| (row.key(), row.memory()))).values().sum()
+            }
+            Self::Intersection => sizes.min().unwrap_or(0),
+            Self::Difference => sizes.next().unwrap_or(0),
+        }
+    }
 }
 
 /// Extracts the set from each row. Fails with `WRONGTYPE` if a row holds another type.
@@ -82,28 +101,34 @@ pub(in crate::command) fn sdiff<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
     })
 }
 
-fn store<'a>(args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
+fn store<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
     match sets(rows) {
-        Ok(sets) => Decision::Commit(written(arg(args, 1), joined(how, &sets)), finish_written),
+        Ok(sets) => Decision::reserving(table, how.input_bytes(rows), || {
+            Decision::Commit(written(arg(args, 1), joined(how, &sets)), finish_written)
+        }),
         Err(refusal) => Decision::Answered(refusal),
     }
 }
 
 /// `SUNIONSTORE destination key [key ...]`
 pub(in crate::command) fn sunionstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, SetOperation::Union))
+    Plan::Guarded(args.skip(2).iter().collect(), |table, args, rows| {
+        store(table, args, rows, SetOperation::Union)
+    })
 }
 
 /// `SINTERSTORE destination key [key ...]`
 pub(in crate::command) fn sinterstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| {
-        store(args, rows, SetOperation::Intersection)
+    Plan::Guarded(args.skip(2).iter().collect(), |table, args, rows| {
+        store(table, args, rows, SetOperation::Intersection)
     })
 }
 
 /// `SDIFFSTORE destination key [key ...]`
 pub(in crate::command) fn sdiffstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, SetOperation::Difference))
+    Plan::Guarded(args.skip(2).iter().collect(), |table, args, rows| {
+        store(table, args, rows, SetOperation::Difference)
+    })
 }
 
 /// The keys and the `LIMIT` of `SINTERCARD` and `ZINTERCARD`.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use mnemon_store::collection::{Collection, SortedSet};
 use mnemon_store::{Row, Value};
+use mnemon_table::Table;
 
 use super::{score, scored};
 use crate::answer::Answer;
@@ -219,10 +220,13 @@ fn store<'a>(args: Args<'a>, decide: Decide) -> Plan<'a> {
     }
 }
 
-fn stored<'a>(args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
+fn stored<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
     match Input::all(rows).and_then(|inputs| Ok((inputs, Join::parse(args, 2, how)?))) {
         Ok((inputs, join)) => {
-            Decision::Commit(written(arg(args, 1), join.joined(how, &inputs)), finish_written)
+            // A member of a plain set is then stored twice, and a union also keeps a table of the scores.
+            Decision::reserving(table, 3 * how.input_bytes(rows), || {
+                Decision::Commit(written(arg(args, 1), join.joined(how, &inputs)), finish_written)
+            })
         }
         Err(refusal) => Decision::Answered(refusal),
     }
@@ -230,17 +234,17 @@ fn stored<'a>(args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decisi
 
 /// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
 pub(in crate::command) fn zunionstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, SetOperation::Union))
+    store(args, |table, args, rows| stored(table, args, rows, SetOperation::Union))
 }
 
 /// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
 pub(in crate::command) fn zinterstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, SetOperation::Intersection))
+    store(args, |table, args, rows| stored(table, args, rows, SetOperation::Intersection))
 }
 
 /// `ZDIFFSTORE destination numkeys key [key ...]`
 pub(in crate::command) fn zdiffstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, SetOperation::Difference))
+    store(args, |table, args, rows| stored(table, args, rows, SetOperation::Difference))
 }
 
 fn zintercard_options(args: Args<'_>) -> Result<(Args<'_>, usize), Answer> {

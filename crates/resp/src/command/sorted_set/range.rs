@@ -177,12 +177,16 @@ pub(in crate::command) fn zrangestore<'a>(_: &Context<'_>, args: Args<'a>) -> Pl
     if let Err(refusal) = Query::parse(args, 3, None, false) {
         return refusal.into();
     }
-    Plan::Guarded(vec![arg(args, 2)], |_, args, rows| {
+    Plan::Guarded(vec![arg(args, 2)], |table, args, rows| {
         let found = of_row::<SortedSet>(rows.first().and_then(Option::as_ref));
         match found.and_then(|set| Ok((set, Query::parse(args, 3, None, false)?))) {
             Ok((set, query)) => {
-                let members = set.map(|set| set.range(query.ranks(set)).collect::<SortedSet>());
-                Decision::Commit(written(arg(args, 1), members.unwrap_or_default()), finish_written)
+                let members = || set.into_iter().flat_map(|set| set.range(query.ranks(set)));
+                // A sorted set stores each member twice, with its score.
+                let bytes = members().map(|member| 2 * (member.0.len() + size_of_val(&member))).sum();
+                Decision::reserving(table, bytes, || {
+                    Decision::Commit(written(arg(args, 1), members().collect::<SortedSet>()), finish_written)
+                })
             }
             Err(refusal) => Decision::Answered(refusal),
         }

@@ -61,8 +61,11 @@ impl<'q> GuardedReads<'q> {
                     // The commit has drawn other members.
                     self.failure = Some(TableError::Conflict);
                 }
-                // Discard this outcome. The reply is built from the outcome of the real commit.
-                drop(self.overlay.apply(origin, Kind::Set, op, now_ms));
+                match table.memory_budget().reserve_in_overlay(op, self.overlay.row(origin, key).flatten()) {
+                    // Discard this outcome. The reply is built from the outcome of the real commit.
+                    Ok(_reservation) => drop(self.overlay.apply(origin, Kind::Set, op, now_ms)),
+                    Err(cause) => self.failure = Some(cause.into()),
+                }
             }
             self.overlay.row(origin, key).flatten().filter(|row| !row.is_expired(now_ms)).cloned()
         };

@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 
-use mnemon_platform::system::ProcessMemory;
-
 use super::{Node, check};
 
 #[test]
@@ -68,30 +66,6 @@ fn a_script_that_has_written_may_finish_above_the_memory_limit() {
     assert!(client.say(r#"EVAL 'return redis.call("RPUSH", "active", "other")' 0"#).starts_with("-OOM"));
     client.say(r#"EVAL 'return redis.call("RPUSH", "active", redis.call("RPOP", "waiting"))' 0"#);
     assert_eq!(client.strings("LRANGE active 0 -1"), ["job"]);
-}
-
-#[test]
-fn the_memory_reserve_stays_free() {
-    const MIB: u64 = 1 << 20;
-    let node = Node::new();
-    let mut client = node.client();
-    let oom = "-OOM command not allowed: it would use memory that must stay free on the machine";
-    let left = |free: u64| Some(ProcessMemory { limit: 1_024 * MIB, free: free * MIB, held: 900 * MIB });
-    client.set_up(&["CONFIG SET memory-reserve 100mb", "SET k v"]);
-    node.host.note_memory(left(90));
-    assert!(client.say("SET k w").starts_with(oom));
-    assert_eq!(client.say("GET k"), "$1\r\nv\r\n");
-    assert_eq!(client.say("DEL k"), ":1\r\n");
-
-    // The free memory is enough for small values, but not for three copies of a large one.
-    node.host.note_memory(left(130));
-    assert_eq!(client.say("SET k w"), "+OK\r\n");
-    let large = "x".repeat(20 << 20);
-    assert!(client.say(&format!("SET large {large}")).starts_with(oom));
-    assert_eq!(client.say("EXISTS large k"), ":1\r\n");
-    client.set_up(&["CONFIG SET memory-reserve 0"]);
-    node.host.note_memory(left(1));
-    assert_eq!(client.say(&format!("SET large {large}")), "+OK\r\n");
 }
 
 #[test]

@@ -56,9 +56,9 @@ fn a_volatile_policy_never_evicts_a_key_without_a_ttl() {
         assert_eq!(client.say("EXPIRE 999 100"), ":1\r\n");
         fill(&mut client, 1_000..10_000, "EX 100");
         assert!(node.catalog.memory_bytes() <= LIMIT);
-        fill(&mut client, 10_000..20_000, "");
-        let counts = [0..999, 999..10_000, 10_000..20_000].map(|keys| present(&mut client, keys));
-        assert_eq!(counts, [999, 0, 10_000], "{policy}");
+        fill(&mut client, 10_000..16_500, "");
+        let counts = [0..999, 999..10_000, 10_000..16_500].map(|keys| present(&mut client, keys));
+        assert_eq!(counts, [999, 0, 6_500], "{policy}");
         node.host.check_max_memory();
         assert!(client.say("SET k v").starts_with("-OOM"));
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mnemon_store::Victims;
+use mnemon_store::memory::{RowSource, RowUsage};
 use parking_lot::Mutex;
 
 use super::Maintenance;
@@ -36,8 +37,8 @@ pub(super) struct MemoryLimit {
 }
 
 impl Maintenance {
-    /// Makes the databases evict keys while the rows of all tables exceed a number of bytes. The previous limit ends
-    /// at once, and the new one applies from the next maintenance pass.
+    /// Makes the databases evict keys while the rows of all tables exceed a number of bytes, or nearly fill the
+    /// process's memory. The previous limit ends at once, and the new one applies from the next maintenance pass.
     pub fn set_memory_limit(&self, limit: Option<(u64, Victims)>) {
         let previous = std::mem::replace(&mut *self.memory_limit.wanted.lock(), limit);
         if previous.is_some() && previous != limit {
@@ -77,7 +78,10 @@ impl Maintenance {
 
     /// Applies the current limit, and evicts for at most about 100 ms.
     pub(super) fn enforce_memory_limit(&self) {
-        let tables = self.measure_room();
+        self.evict_excess(&self.measure_room(self.memory.row_ceiling()));
+    }
+
+    fn evict_excess(&self, tables: &[LocalRef<'static>]) {
         let Some(trigger) = tables.iter().max_by_key(|table| Evictor::excess(table)) else { return };
         let until_ms = self.store().monotonic_ms().saturating_add(EXPIRY_PASS_MS);
         for _ in 0..PASS_BATCHES {
@@ -88,7 +92,7 @@ impl Maintenance {
     }
 
     /// Returns the replicas that the limit evicts from.
-    fn measure_room(&self) -> Vec<LocalRef<'static>> {
+    fn measure_room(&self, row_ceiling: Option<u64>) -> Vec<LocalRef<'static>> {
         let mut is_applied = self.memory_limit.is_applied.lock();
         let Some((limit, victims)) = *self.memory_limit.wanted.lock() else {
             if std::mem::take(&mut *is_applied) {
@@ -100,6 +104,7 @@ impl Maintenance {
             }
             return Vec::new();
         };
+        let limit = row_ceiling.map_or(limit, |ceiling| ceiling.min(limit));
         if !std::mem::replace(&mut *is_applied, true) {
             // Nothing may be evicted before all rows are ranked.
             self.store().set_room(UNLIMITED, 0);
@@ -128,6 +133,28 @@ impl Maintenance {
             let loaded = found.iter().filter_map(|table| table.here()).filter(|table| table.copy().is_open());
             loaded.map(LocalTable::kept).collect()
         })
+    }
+}
+
+impl RowSource for Maintenance {
+    fn usage(&self) -> RowUsage {
+        let total = self.used_bytes();
+        RowUsage { total, unevictable: if self.evicts() { self.unevictable_bytes() } else { total } }
+    }
+
+    fn evicts(&self) -> bool {
+        self.memory_limit.wanted.lock().is_some()
+    }
+
+    fn evict(&self, bytes: u64) -> bool {
+        let Some(RowUsage { total, unevictable }) = self.evicts().then(|| self.usage()) else { return false };
+        let Some(ceiling) = total.checked_sub(bytes).filter(|ceiling| *ceiling >= unevictable) else {
+            return false;
+        };
+        self.evict_excess(&self.measure_room(Some(ceiling)));
+        // The write itself may use the room again.
+        self.measure_room(None);
+        true
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use mnemon_control::FormatLevel;
+use mnemon_store::memory::Shortage;
 use mnemon_store::{OpError, StoreError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -102,6 +104,7 @@ pub enum RemoteError {
     Duplicate(String),
     SearchTooLarge(usize),
     Protected,
+    OutOfMemory(Shortage),
 }
 
 impl From<TableError> for RemoteError {
@@ -184,11 +187,22 @@ impl RemoteError {
             Self::TableExists => TableError::TableExists(table),
             Self::Occupied { node, keys } => TableError::Occupied { table, node, keys },
             Self::Disc(cause) => StoreError::Disc(cause).into(),
+            Self::OutOfMemory(shortage) => TableError::OutOfMemory(shortage),
         }
     }
 }
 
 impl Router {
+    /// Converts the error of a write to the most exact form that all nodes can decode.
+    pub(crate) fn remote_error(&self, error: TableError) -> RemoteError {
+        match error {
+            TableError::OutOfMemory(shortage) if self.has_level(FormatLevel::MEMORY_BUDGET) => {
+                RemoteError::OutOfMemory(shortage)
+            }
+            other => other.into(),
+        }
+    }
+
     /// Restores an error that another node has reported for `table`.
     #[must_use]
     pub fn restore_error(&self, error: RemoteError, table: &str) -> TableError {

@@ -47,16 +47,17 @@ impl Catalog {
                 None if envelope.is_in_session => Ok(Reply::NoSession),
                 None => return None,
             };
+            let reply = reply.unwrap_or_else(|refused| Reply::Refused(self.router.remote_error(refused)));
             Some(encode_reply(reply, max_bytes))
         })
     }
 }
 
 /// Encodes a reply, or an error if the reply would exceed `max_bytes`.
-fn encode_reply(reply: Result<Reply, TableError>, max_bytes: usize) -> Vec<u8> {
-    let session = if let Ok(Reply::Session { id, .. }) = &reply { Some(*id) } else { None };
+fn encode_reply(reply: Reply, max_bytes: usize) -> Vec<u8> {
+    let session = if let Reply::Session { id, .. } = &reply { Some(*id) } else { None };
     let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
-    let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
+    let cause = match encode(reply) {
         Ok(bytes) if bytes.len() <= max_bytes => return bytes,
         Ok(bytes) => format!(
             "the reply has {} bytes, but the limit between nodes is {max_bytes}; request less data, or use \

@@ -18,7 +18,9 @@ use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::router::remote::{RemoteError, undecodable};
-use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
+use crate::router::{
+    Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected, Router,
+};
 use crate::table::Table;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -104,10 +106,10 @@ impl Catalog {
         Box::pin(async move {
             let (group, request) = postcard::from_bytes(request).ok()?;
             let reply = self.router.limit_wait(self.run_in_group(group, &request)).await;
-            let encoded = encode(reply.unwrap_or_else(|stalled| Some(Err(stalled)))?);
+            let encoded = encode(&self.router, reply.unwrap_or_else(|stalled| Some(Err(stalled)))?);
             Some(match encoded.len() {
                 bytes if bytes > max_bytes => {
-                    encode(Err(StoreError::TooLarge { bytes, limit: max_bytes }.into()))
+                    encode(&self.router, Err(StoreError::TooLarge { bytes, limit: max_bytes }.into()))
                 }
                 _ => encoded,
             })
@@ -176,10 +178,10 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
     }
 }
 
-fn encode(reply: Result<Reply, TableError>) -> Vec<u8> {
+fn encode(router: &Router, reply: Result<Reply, TableError>) -> Vec<u8> {
     let reply: WireReply = reply.map_err(|mut error| {
         let table = error.table_mut().cloned().unwrap_or_default();
-        (error.into(), table)
+        (router.remote_error(error), table)
     });
     // The caller treats an empty reply as an unknown outcome.
     postcard::to_stdvec(&reply).unwrap_or_default()

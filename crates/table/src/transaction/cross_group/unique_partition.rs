@@ -152,6 +152,7 @@ impl UniquePartition {
             | TableError::NoQuorum(cause)
             | TableError::DiscFull(cause)
             | TableError::Store(cause) => cause,
+            TableError::OutOfMemory(shortage) => StoreError::OutOfMemory(shortage),
             TableError::Duplicate { table, index } if let Some(error) = self.duplicate(&table, &index) => {
                 error
             }

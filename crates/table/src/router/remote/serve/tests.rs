@@ -70,7 +70,7 @@ fn a_replica_that_was_removed_accepts_no_subscription() {
 fn an_oversized_reply_still_reports_that_its_step_has_run() {
     let step =
         Reply::Session { id: 7, reply: Box::new(Reply::Rows { bytes: vec![0; 2_000], ends_round: true }) };
-    let sent = encode_reply(Ok(step), 1_000);
+    let sent = encode_reply(step, 1_000);
     let (received,): (Reply,) = RecordRef::parse(&sent).and_then(from_record).unwrap();
     let Reply::Session { id: 7, reply } = received else { panic!("the session is missing") };
     assert!(matches!(*reply, Reply::Refused(RemoteError::Other(_))), "{reply:?}");
