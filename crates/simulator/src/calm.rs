@@ -61,7 +61,12 @@ impl Calm {
 
     /// Whether a fault other than a restart is in progress.
     pub(crate) fn is_fault_active(&self) -> bool {
-        self.outages.active.get() + self.slowdowns.active.get() > 0
+        self.active_faults() > 0
+    }
+
+    /// The number of faults in progress, other than restarts.
+    pub(crate) fn active_faults(&self) -> u32 {
+        self.outages.active.get() + self.slowdowns.active.get()
     }
 
     /// A number that changes when a fault other than a single restart begins.

@@ -17,10 +17,13 @@ use crate::client::http;
 use crate::history::History;
 use crate::holdings;
 use crate::invariants::{Invariant, readiness};
+use crate::machine::disk::damage::FlippedBit;
 use crate::machine::disk::{Disk, Image};
 use crate::machine::network::{CLUSTER_PORT, Network};
 use crate::machine::{self, Machine};
 use crate::node::{CLUSTER_DIRECTORY, Exit, Launch};
+use crate::operations::membership::can_lose_a_node;
+use crate::report::Milestone;
 use crate::scenario::Scenario;
 use crate::tables::Table;
 use crate::timeline::{self, note};
@@ -49,6 +52,8 @@ pub(crate) struct Cluster {
     pub(crate) installed_level: Cell<FormatLevel>,
     /// When the operator last let a waiting node replace its predecessor.
     pub(crate) confirmed_ms: Cell<u64>,
+    /// How many disks were erased, unmounted or damaged.
+    pub(crate) lost_disks: Cell<u32>,
     /// The number of ticks in which some node has synced a file.
     pub(crate) steps: Cell<u64>,
     syncs: Cell<u64>,
@@ -72,6 +77,8 @@ pub(crate) struct NodeState {
     pub(crate) may_be_removed: Cell<bool>,
     /// Whether the node may refuse to start from its directory. The operator then erases it.
     pub(crate) may_refuse: Cell<bool>,
+    /// The damage that a fault has done to a file, until the node has been checked after its restart.
+    pub(crate) flipped_bit: RefCell<Option<FlippedBit>>,
     /// Whether the node runs without its volume, so that the operator must not give up its predecessor.
     pub(crate) is_unmounted: Cell<bool>,
     /// When the latest request to leave ended, or `u64::MAX` while one is in flight.
@@ -93,6 +100,16 @@ impl NodeState {
             *exit == Exit::Killed && self.is_ready.get() && self.may_be_removed.get();
         *exit == Exit::Left
             || is_killed_while_leaving && !self.machine.disk.exists(Path::new(CLUSTER_DIRECTORY))
+    }
+
+    /// Whether the node has failed to start, and names a damaged file that has no replica elsewhere. The operator then
+    /// erases the disk.
+    fn is_refusing_damage(&self, exit: &Exit) -> bool {
+        let (Exit::NotStarted(cause) | Exit::Failed(cause)) = exit else { return false };
+        self.flipped_bit
+            .borrow()
+            .as_ref()
+            .is_some_and(|bit| !bit.is_in_replica() && cause.contains(&bit.name))
     }
 }
 
@@ -128,6 +145,7 @@ impl Cluster {
                 may_leave,
                 may_be_removed: Cell::new(false),
                 may_refuse: Cell::new(false),
+                flipped_bit: RefCell::default(),
                 is_unmounted: Cell::new(false),
                 leave_ended_ms: Cell::new(0),
                 holds,
@@ -152,6 +170,7 @@ impl Cluster {
             leader,
             coordinator,
             confirmed_ms: Cell::new(0),
+            lost_disks: Cell::new(0),
             steps,
             syncs,
             burst_until_ms,
@@ -289,8 +308,7 @@ impl Cluster {
         self.nodes[node].machine.disk.wipe();
         self.nodes[node].is_member.set(false);
         self.nodes[node].has_joined.set(false);
-        let (members, leaving) = self.member_count_and_leaving();
-        self.tables.iter().for_each(|table| table.note_lost_disk(node, members, &leaving));
+        self.note_lost_disk(node, Table::note_lost_disk);
     }
 
     /// Restarts a node with an empty disk, and returns the contents of its real one.
@@ -303,17 +321,20 @@ impl Cluster {
         state.is_member.set(false);
         state.has_joined.set(false);
         state.is_unmounted.set(true);
-        let (members, leaving) = self.member_count_and_leaving();
-        self.tables.iter().for_each(|table| table.note_unmounted_disk(node, members, &leaving));
+        self.note_lost_disk(node, Table::note_unmounted_disk);
         self.join(node);
         self.calm.outages.begin();
         self.calm.outages.end();
         volume
     }
 
-    fn member_count_and_leaving(&self) -> (usize, Vec<usize>) {
-        let members = self.members();
-        (members.len(), members.into_iter().filter(|node| self.nodes[*node].may_leave.get()).collect())
+    /// Calls `note` for each table, with the machine, the number of the other members, and those that may leave.
+    fn note_lost_disk(&self, node: usize, note: fn(&Table, usize, usize, &[usize])) {
+        let others = Vec::from_iter(self.members().into_iter().filter(|other| *other != node));
+        let leaving =
+            Vec::from_iter(others.iter().copied().filter(|other| self.nodes[*other].may_leave.get()));
+        self.tables.iter().for_each(|table| note(table, node, others.len(), &leaving));
+        self.lost_disks.update(|count| count + 1);
     }
 
     /// Starts a node that joins through all members.
@@ -342,10 +363,30 @@ impl Cluster {
         (self.scenario.nodes..self.nodes.len()).find(|node| self.nodes[*node].started_ms.get() == 0)
     }
 
+    /// Treats a flipped bit as the loss of the disk when its process ends, or restores it if that is not allowed.
+    fn settle_damage(&self, index: usize) {
+        let (node, name) = (&self.nodes[index], machine::name(index));
+        let Some(bit) = node.flipped_bit.take().filter(|bit| node.machine.disk.has(bit)) else { return };
+        let is_alone =
+            self.members().into_iter().all(|other| other == index || self.nodes[other].holds.get() == 0);
+        if !(self.calm.is_calm() && is_alone && can_lose_a_node(self) && !node.may_leave.get()) {
+            note(&name, format_args!("{bit} is restored"));
+            return node.machine.disk.restore_bit(&bit);
+        }
+        node.flipped_bit.replace(Some(bit));
+        Milestone::DamagedStart.reach();
+        self.note_lost_disk(index, Table::note_damaged_disk);
+        self.calm.outages.begin();
+        self.calm.outages.end();
+    }
+
     fn end_process(&self, index: usize, exit: &Exit) {
         let (node, name) = (&self.nodes[index], machine::name(index));
         note(&name, format_args!("process ended: {exit:?}"));
         node.machine.kill();
+        if node.is_ready.get() {
+            self.settle_damage(index);
+        }
         let has_failed = matches!(exit, Exit::NotStarted(_) | Exit::Failed(_));
         // A node needs space to create its data directory. Once started, it must wait for space.
         let is_disk_full =
@@ -355,6 +396,11 @@ impl Cluster {
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
         } else if has_failed && !is_disk_full && node.may_refuse.take() {
             node.machine.disk.wipe();
+        } else if node.is_refusing_damage(exit) {
+            node.machine.disk.wipe();
+            node.has_joined.set(false);
+            self.lost_disks.update(|count| count + 1);
+            self.join(index);
         } else if has_failed && !is_disk_full {
             Invariant::NoCrashes.violated(None, format!("{name} exited: {exit:?}"));
         } else {

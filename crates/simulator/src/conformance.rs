@@ -39,6 +39,7 @@ impl Scenario {
             max_latency_ms: 1,
             disk_latency_ms: 0,
             checkpoint_bytes: 64 << 20,
+            max_message_bytes: None,
             replace_after_s: 600,
             start_together: false,
             create_at_start: false,

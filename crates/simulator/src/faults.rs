@@ -1,17 +1,22 @@
 //! The faults that a scenario can inject. Each has a fixed duration.
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_disc::testing::Fate;
+use mnemon_testkit::Random;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, POLL};
+use crate::invariants::catch_up;
 use crate::kinds::define_kinds;
+use crate::machine;
 use crate::machine::network::Throttle;
 use crate::operations::membership::can_lose_a_node;
+use crate::timeline::note;
 
 /// A fault of one or more machines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +56,11 @@ pub enum Fault {
     },
     /// No file can grow.
     FullDisk,
+    /// The disk shrinks. Deleting files frees space.
+    SmallDisk {
+        /// The free space when the fault begins.
+        free_bytes: u64,
+    },
     /// Syncs and blocking work are slow.
     SlowDisk {
         /// The added delay.
@@ -67,6 +77,12 @@ pub enum Fault {
     },
     /// One machine restarts with an empty disk. It is only killed unless the cluster is calm and can lose it.
     WipedDisk,
+    /// A bit flips in a file of one running node, which restarts when the fault ends. The bit is restored if the process
+    /// ends while the cluster is not calm, or cannot lose it.
+    FlippedBit {
+        /// Selects the file, the bit, and whether the restart is graceful.
+        seed: u64,
+    },
 }
 
 /// How often [`Fault::DropConnections`] strikes.
@@ -74,36 +90,47 @@ const DROP_EVERY: Duration = Duration::from_millis(700);
 
 impl Fault {
     define_kinds! {
-            Self::Kill => "kill",
-            Self::PowerLoss { .. } => "power",
-            Self::Terminate => "sigterm",
-            Self::Pause => "pause",
-            Self::Suspend => "suspend",
-            Self::Cut => "cut",
-            Self::OneWayCut { .. } => "one-way",
-            Self::BridgeCut(_) => "bridge",
-            Self::DropConnections => "reset",
-            Self::RefuseConnections => "refuse",
-            Self::SlowLinks { .. } => "slow-net",
-            Self::FullDisk => "full",
-            Self::SlowDisk { .. } => "slow-disk",
-            Self::ClockJump { .. } => "clock",
-            Self::WipedDisk => "wipe",
-    Self::HungDisk => "hung",
-    Self::SlowStart => "slow-start",
-        }
+        Self::Kill => "kill",
+        Self::PowerLoss { .. } => "power",
+        Self::Terminate => "sigterm",
+        Self::Pause => "pause",
+        Self::Suspend => "suspend",
+        Self::Cut => "cut",
+        Self::OneWayCut { .. } => "one-way",
+        Self::BridgeCut(_) => "bridge",
+        Self::DropConnections => "reset",
+        Self::RefuseConnections => "refuse",
+        Self::SlowLinks { .. } => "slow-net",
+        Self::FullDisk => "full",
+        Self::SmallDisk { .. } => "small-disk",
+        Self::SlowDisk { .. } => "slow-disk",
+        Self::ClockJump { .. } => "clock",
+        Self::WipedDisk => "wipe",
+        Self::FlippedBit { .. } => "flip",
+        Self::HungDisk => "hung",
+        Self::SlowStart => "slow-start",
+    }
 
     /// The fault that the guarantees cover in the cluster's current state.
     pub(crate) fn limited(&self, cluster: &Cluster) -> Self {
-        let is_too_much = *self == Self::WipedDisk && !(cluster.is_at_rest() && can_lose_a_node(cluster));
+        let is_too_much = match self {
+            Self::WipedDisk => !(cluster.is_at_rest() && can_lose_a_node(cluster)),
+            // Older levels delete a replica before it has been replaced.
+            Self::FlippedBit { .. } => cluster.scenario.settings.start_on_old_version,
+            _ => false,
+        };
         if is_too_much { Self::Kill } else { self.clone() }
     }
 
     /// Injects the fault into some machines, and returns when it has ended.
-    pub(crate) async fn inject(&self, cluster: &Cluster, nodes: &[usize], duration: Duration) {
+    pub(crate) async fn inject(&self, cluster: &Rc<Cluster>, nodes: &[usize], duration: Duration) {
         let class = match self {
             // `Calm::note_exit` accounts for these when the process ends.
-            Self::Kill | Self::PowerLoss { .. } | Self::Terminate | Self::WipedDisk => None,
+            Self::Kill
+            | Self::PowerLoss { .. }
+            | Self::Terminate
+            | Self::WipedDisk
+            | Self::FlippedBit { .. } => None,
             Self::SlowLinks { .. } | Self::SlowDisk { .. } | Self::ClockJump { .. } => {
                 Some(&cluster.calm.slowdowns)
             }
@@ -115,6 +142,7 @@ impl Fault {
             | Self::DropConnections
             | Self::RefuseConnections
             | Self::FullDisk
+            | Self::SmallDisk { .. }
             | Self::HungDisk
             | Self::SlowStart => Some(&cluster.calm.outages),
         };
@@ -128,6 +156,7 @@ impl Fault {
             Self::Kill | Self::PowerLoss { .. } | Self::Terminate | Self::WipedDisk => {
                 self.stop(cluster, nodes, duration).await;
             }
+            Self::FlippedBit { seed } => flip_bit(cluster, nodes[0], *seed, duration).await,
             Self::DropConnections => {
                 for _ in 0..=duration.as_millis() / DROP_EVERY.as_millis() {
                     nodes.iter().for_each(|node| cluster.network.reset_connections(*node));
@@ -142,6 +171,7 @@ impl Fault {
             | Self::RefuseConnections
             | Self::SlowLinks { .. }
             | Self::FullDisk
+            | Self::SmallDisk { .. }
             | Self::SlowDisk { .. }
             | Self::HungDisk
             | Self::SlowStart
@@ -153,6 +183,9 @@ impl Fault {
                 let blocked = self.blocked_directions(cluster, nodes);
                 blocked.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
                 sleep(duration).await;
+                if matches!(self, Self::SmallDisk { .. }) {
+                    catch_up::check_on_small_disks(cluster, nodes).await;
+                }
                 blocked.iter().for_each(|(from, to)| cluster.network.heal(*from, *to));
                 self.set(cluster, nodes, false);
             }
@@ -200,6 +233,7 @@ impl Fault {
                 Self::Suspend => count(&machine.suspends),
                 Self::FullDisk if is_on => _ = disk.full.fetch_add(1, Relaxed),
                 Self::FullDisk => _ = disk.full.fetch_sub(1, Relaxed),
+                Self::SmallDisk { free_bytes } => disk.set_free_bytes(is_on.then_some(free_bytes)),
                 Self::HungDisk => _ = disk.hangs.fetch_add(sign, Relaxed),
                 Self::SlowStart => _ = disk.slow_loads.fetch_add(sign, Relaxed),
                 Self::SlowDisk { latency_ms } if is_on => _ = disk.latency_ms.fetch_add(latency_ms, Relaxed),
@@ -222,6 +256,7 @@ impl Fault {
                 | Self::PowerLoss { .. }
                 | Self::Terminate
                 | Self::WipedDisk
+                | Self::FlippedBit { .. }
                 | Self::DropConnections => {}
             }
         }
@@ -246,10 +281,12 @@ impl Fault {
             | Self::RefuseConnections
             | Self::SlowLinks { .. }
             | Self::FullDisk
+            | Self::SmallDisk { .. }
             | Self::SlowDisk { .. }
             | Self::ClockJump { .. }
             | Self::HungDisk
             | Self::SlowStart
+            | Self::FlippedBit { .. }
             | Self::WipedDisk => (false, false),
         };
         let pairs = nodes.iter().flat_map(|node| others.iter().map(move |other| (*node, *other)));
@@ -258,4 +295,26 @@ impl Fault {
         });
         directions.flatten().collect()
     }
+}
+
+/// Injects a [`Fault::FlippedBit`], unless the node has one already.
+async fn flip_bit(cluster: &Rc<Cluster>, node: usize, seed: u64, duration: Duration) {
+    let (state, random) = (&cluster.nodes[node], &mut Random::from_state(seed));
+    if !cluster.is_ready(node) || state.flipped_bit.borrow().is_some() {
+        return;
+    }
+    let Some(bit) = state.machine.disk.flip_bit(random) else { return };
+    note(&machine::name(node), format_args!("a bit has flipped in {bit}"));
+    state.flipped_bit.replace(Some(bit));
+    sleep(duration).await;
+    if random.chance(50) {
+        cluster.terminate(node).await;
+    } else {
+        cluster.kill(node);
+    }
+    let found = state.flipped_bit.borrow().clone();
+    if let Some(bit) = found {
+        catch_up::check_after_damage(cluster, node, &bit).await;
+    }
+    state.flipped_bit.take();
 }

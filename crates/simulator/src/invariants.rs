@@ -5,6 +5,7 @@ pub(crate) mod alarms;
 pub(crate) mod availability;
 pub(crate) mod backups;
 pub(crate) mod balances;
+pub(crate) mod catch_up;
 pub(crate) mod continuity;
 pub(crate) mod convergence;
 mod counters;
@@ -67,6 +68,8 @@ pub enum Invariant {
     QuorumCheck,
     /// A restarted node is not ready before it has its replicas.
     Readiness,
+    /// After the faults, every replica becomes current, or an alarm names the true cause.
+    CatchUp,
     /// A table that is out of service has an alarm.
     Alarms,
     /// A table that has lost an acknowledged row has the alarm `data_lost`.

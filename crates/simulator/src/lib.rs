@@ -32,7 +32,7 @@ mod workloads;
 pub use faults::Fault;
 pub use invariants::Invariant;
 pub use operations::{NodeOperation, Operation, Setting, TableOperation};
-pub use report::{Report, Violation};
+pub use report::{Milestone, Report, Violation};
 pub use run::{Mode, run};
 pub use scenario::Scenario;
 pub use search::{Runner, Summary};

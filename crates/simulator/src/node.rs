@@ -116,6 +116,10 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         .busy_poll(Duration::ZERO)
         .load_in_background(true);
     let builder = if settings.shares_databases { builder } else { builder.default_copies(Placement::Local) };
+    let builder = match settings.max_message_bytes {
+        Some(bytes) => builder.max_message_bytes(bytes),
+        None => builder,
+    };
     match expect {
         Some(nodes) => builder.expect(nodes).start().await,
         None => builder.start().await,

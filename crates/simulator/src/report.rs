@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::invariants::Invariant;
+use crate::timeline;
 
 /// The outcome and statistics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,6 +27,27 @@ pub struct Report {
     pub successes: BTreeMap<String, (u64, u64)>,
     /// How many acknowledged rows were checked, and how many were excused by a possible loss, by kind of placement.
     pub rows: BTreeMap<String, (usize, usize)>,
+    /// The rare states that the run has reached.
+    pub milestones: BTreeSet<Milestone>,
+}
+
+/// A rare state. Searches count these, because an invariant proves nothing about a state that no run reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Milestone {
+    /// A node has saved a table as a patch.
+    Patch,
+    /// A node has started with a damaged file.
+    DamagedStart,
+    /// A table was out of service, and an alarm named its damaged file.
+    ReportedDamage,
+    /// A replica stayed behind, and an alarm named the disk that lacked space.
+    ReportedLackOfSpace,
+}
+
+impl Milestone {
+    pub(crate) fn reach(self) {
+        timeline::with_report(|report| report.milestones.insert(self));
+    }
 }
 
 impl Report {

@@ -278,6 +278,7 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
             durability::check(cluster, table, &keys);
             invariants::losses::check(cluster, index, &keys).await;
             invariants::settings::check(cluster, table).await;
+            invariants::catch_up::check(cluster, table).await;
             if has_subscribers(index) {
                 events::check_delivery(cluster, index, &received).await;
             }

@@ -51,6 +51,9 @@ pub struct Settings {
     pub disk_latency_ms: u64,
     /// A small value truncates logs early, so that lagging replicas need snapshots.
     pub checkpoint_bytes: u64,
+    /// A small value makes ordinary rows travel in pieces.
+    #[serde(default)]
+    pub max_message_bytes: Option<usize>,
     /// How long a node may be absent before its partitions are copied to other nodes.
     pub replace_after_s: u64,
     /// Whether the nodes found the cluster together, instead of joining the first.

@@ -258,6 +258,13 @@ impl Table {
         }
     }
 
+    /// Like [`note_lost_disk`](Self::note_lost_disk), but any replica may have survived.
+    pub(crate) fn note_damaged_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
+        let was_lost = self.lost_in_era.get();
+        self.note_lost_disk(machine, members, leaving);
+        self.lost_in_era.set(was_lost);
+    }
+
     /// Records that a machine is lost with its disk, and that `members` remain.
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
         let is_last = |of: &Placement| self.is_last(machine, of, members, leaving);

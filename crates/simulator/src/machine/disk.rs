@@ -1,6 +1,7 @@
 //! A machine's disk: a tree of [`FaultyDisc`] directories that can lose power, fill up or become slow.
 
-use std::cell::RefCell;
+pub(crate) mod damage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
@@ -12,12 +13,13 @@ use std::time::Duration;
 use mnemon_disc::rows::RowTrees;
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::volume::Volume;
-use mnemon_disc::{DataDirectory, SyncWatch};
-use mnemon_disc::{Disc, DiscError, DiscFile};
+use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, DiscFile, SyncWatch};
+use parking_lot::Mutex;
 
 use super::fiber;
 use crate::cluster::POLL;
 use crate::node::{CLUSTER_DIRECTORY, GROUPS_DIRECTORY};
+use crate::report::Milestone;
 
 /// The prefixes of the names of log segments. A segment is opened as a spare, and stays open when it is renamed.
 const LOG_PREFIXES: [&str; 2] = ["log-", "spare-"];
@@ -25,13 +27,15 @@ const LOG_PREFIXES: [&str; 2] = ["log-", "spare-"];
 /// The disk of one machine.
 #[derive(Default)]
 pub(crate) struct Disk {
-    directories: RefCell<BTreeMap<PathBuf, Directory>>,
     pub(crate) state: Arc<State>,
 }
 
 /// The state that the files share with their disk.
 #[derive(Debug, Default)]
 pub(crate) struct State {
+    directories: Mutex<BTreeMap<PathBuf, Directory>>,
+    /// The limit on the total size of the files, if there is one. Row trees do not count.
+    capacity: Mutex<Option<u64>>,
     /// How long a sync of a log takes, and how long blocking work waits before it starts.
     pub(crate) latency_ms: AtomicU64,
     /// The number of faults that keep the disk full.
@@ -48,17 +52,34 @@ pub(crate) struct State {
 }
 
 impl State {
-    fn allocate(&self) -> io::Result<()> {
-        if self.full.load(Relaxed) == 0 {
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        if self.full.load(Relaxed) == 0 && self.free_bytes().is_none_or(|free| free >= bytes) {
             return Ok(());
         }
         self.has_refused_write.store(true, Relaxed);
         Err(io::ErrorKind::StorageFull.into())
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        self.capacity.lock().map(|capacity| capacity.saturating_sub(self.used_bytes()))
+    }
+
+    fn used_bytes(&self) -> u64 {
+        let size = |files: &FaultyDisc, name: &str| files.open(name).and_then(|file| file.len()).unwrap_or(0);
+        let total = |of: &Directory| of.files.names().iter().map(|name| size(&of.files, name)).sum::<u64>();
+        self.directories.lock().values().map(total).sum()
+    }
+
+    /// Shrinks the disk until it has this much free space. `None` removes the limit.
+    pub(crate) fn set_free_bytes(&self, free: Option<u64>) {
+        *self.capacity.lock() = free.map(|free| self.used_bytes() + free);
+    }
+
     /// Whether the process that has just ended lacked space. The fault may end between a failed write and the exit.
     pub(crate) fn take_lack_of_space(&self) -> bool {
-        self.has_refused_write.swap(false, Relaxed) || self.full.load(Relaxed) > 0
+        self.has_refused_write.swap(false, Relaxed)
+            || self.full.load(Relaxed) > 0
+            || self.capacity.lock().is_some()
     }
 
     fn latency(&self) -> Duration {
@@ -76,7 +97,7 @@ fn block_during(faults: &AtomicI32) {
 /// A copy of some directories.
 pub(crate) struct Image(Vec<(PathBuf, Directory)>);
 
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 struct Directory {
     files: FaultyDisc,
     rows: MemoryTrees,
@@ -98,42 +119,42 @@ impl Disk {
     /// Releases the locks of a process that has ended, and forgets its syncs.
     pub(super) fn unlock_all(&self) {
         self.state.pending_syncs.reset();
-        self.directories.borrow_mut().values_mut().for_each(|directory| directory.is_locked = Arc::default());
+        self.state.directories.lock().values_mut().for_each(|directory| directory.is_locked = Arc::default());
     }
 
     /// Applies `fate` to all unsynced writes. No process may be running.
     pub(crate) fn lose_power(&self, fate: Fate) {
-        for directory in self.directories.borrow_mut().values_mut() {
+        for directory in self.state.directories.lock().values_mut() {
             directory.files = directory.files.restart(fate);
         }
     }
 
     /// Erases everything. No process may be running.
     pub(crate) fn wipe(&self) {
-        self.directories.take();
+        self.state.directories.lock().clear();
     }
 
     /// Copies the directories at and below `path`. No process may be running.
     pub(crate) fn copy(&self, path: &Path) -> Image {
-        let directories = self.directories.borrow();
+        let directories = self.state.directories.lock();
         let below = directories.iter().filter(|(known, _)| known.starts_with(path));
         Image(below.map(|(known, directory)| (known.clone(), directory.copy())).collect())
     }
 
     /// Puts copied directories back. No process may be running.
     pub(crate) fn restore(&self, Image(copies): Image) {
-        self.directories.borrow_mut().extend(copies);
+        self.state.directories.lock().extend(copies);
     }
 
     /// The number of files in all directories.
     pub(crate) fn file_count(&self) -> usize {
-        self.directories.borrow().values().map(|of| of.files.list().map_or(0, |names| names.len())).sum()
+        self.state.directories.lock().values().map(|of| of.files.list().map_or(0, |names| names.len())).sum()
     }
 
     /// The data groups that have a directory.
     pub(crate) fn groups(&self) -> BTreeSet<u32> {
         let number = |path: &PathBuf| path.strip_prefix(GROUPS_DIRECTORY).ok()?.to_str()?.parse().ok();
-        self.directories.borrow().keys().filter_map(number).collect()
+        self.state.directories.lock().keys().filter_map(number).collect()
     }
 
     /// The size of the main group's latest snapshot, without its rows.
@@ -143,7 +164,7 @@ impl Disk {
     }
 
     fn directory(&self, path: &Path) -> Directory {
-        self.directories.borrow_mut().entry(path.to_owned()).or_default().clone()
+        self.state.directories.lock().entry(path.to_owned()).or_default().clone()
     }
 }
 
@@ -165,7 +186,7 @@ impl Volume for Disk {
     }
 
     fn row_trees(&self, path: &Path, _: u64) -> Arc<dyn RowTrees> {
-        let mut directories = self.directories.borrow_mut();
+        let mut directories = self.state.directories.lock();
         let directory = directories.entry(path.to_owned()).or_default();
         directory.rows = directory.rows.restart();
         directory.rows.set_full_while(self.state.full.clone());
@@ -174,17 +195,17 @@ impl Volume for Disk {
 
     fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>> {
         let bytes =
-            || self.directories.borrow().get(file.parent()?)?.files.bytes(file.file_name()?.to_str()?);
+            || self.state.directories.lock().get(file.parent()?)?.files.bytes(file.file_name()?.to_str()?);
         Ok(Box::new(Cursor::new(bytes().ok_or(io::ErrorKind::NotFound)?)))
     }
 
     fn exists(&self, path: &Path) -> bool {
-        self.directories.borrow().keys().any(|known| known.starts_with(path))
+        self.state.directories.lock().keys().any(|known| known.starts_with(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let name = |known: &PathBuf| Some(known.strip_prefix(path).ok()?.iter().next()?.to_str()?.to_owned());
-        Ok(Vec::from_iter(BTreeSet::from_iter(self.directories.borrow().keys().filter_map(name))))
+        Ok(Vec::from_iter(BTreeSet::from_iter(self.state.directories.lock().keys().filter_map(name))))
     }
 
     fn stalled_for(&self) -> Duration {
@@ -195,7 +216,7 @@ impl Volume for Disk {
         if !self.exists(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        self.directories.borrow_mut().retain(|known, _| !known.starts_with(path));
+        self.state.directories.lock().retain(|known, _| !known.starts_with(path));
         Ok(())
     }
 
@@ -207,8 +228,8 @@ impl Volume for Disk {
             let new = path.strip_prefix(from).map(|rest| to.join(rest));
             (new.unwrap_or(path), directory)
         };
-        let directories = self.directories.take().into_iter().map(renamed).collect();
-        *self.directories.borrow_mut() = directories;
+        let mut directories = self.state.directories.lock();
+        *directories = std::mem::take(&mut *directories).into_iter().map(renamed).collect();
         Ok(())
     }
 }
@@ -217,7 +238,7 @@ impl Volume for Disk {
 struct OpenDirectory {
     files: FaultyDisc,
     state: Arc<State>,
-    lock: parking_lot::Mutex<Option<Arc<AtomicBool>>>,
+    lock: Mutex<Option<Arc<AtomicBool>>>,
 }
 
 impl OpenDirectory {
@@ -230,7 +251,7 @@ impl OpenDirectory {
 impl Disc for OpenDirectory {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         if len > 0 {
-            self.state.allocate()?;
+            self.state.allocate(len)?;
         }
         self.files.create(name, len).map(|file| self.wrap(name, file))
     }
@@ -240,6 +261,9 @@ impl Disc for OpenDirectory {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        if to.starts_with(&format!("table-{:08x}", CheckpointRef::PATCH >> 32)) {
+            Milestone::Patch.reach();
+        }
         self.files.rename(from, to)
     }
 
@@ -249,6 +273,10 @@ impl Disc for OpenDirectory {
 
     fn list(&self) -> io::Result<Vec<String>> {
         self.files.list()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.state.free_bytes()
     }
 
     fn release(&self) {
@@ -273,7 +301,10 @@ struct OpenFile {
 
 impl OpenFile {
     fn grow_to(&self, len: u64) -> io::Result<()> {
-        if len > self.file.len()? { self.state.allocate() } else { Ok(()) }
+        match len.saturating_sub(self.file.len()?) {
+            0 => Ok(()),
+            growth => self.state.allocate(growth),
+        }
     }
 }
 

@@ -17,11 +17,13 @@ use crate::workloads::Workload;
 
 /// Positions are drawn below this number, which most cluster sizes divide.
 const POSITIONS: usize = 420;
+/// The free bytes of small disks. They lie on both sides of the sizes of a patch, a table and a log segment.
+const SMALL_DISKS: [u64; 5] = [16 << 10, 300 << 10, 700 << 10, 1_500 << 10, 5 << 20];
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
-    /// operations, most of them with faults. Two seeds in five have workers. Odd seeds share their databases from the
-    /// start, unless they need a local one.
+    /// operations, most of them with faults. Two seeds in five have workers, and three in seven have small messages.
+    /// Odd seeds share their databases from the start, unless they need a local one.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
@@ -32,6 +34,10 @@ impl Scenario {
         scenario.settings.shares_databases = seed % 2 == 1
             && !scenario.settings.start_on_old_version
             && !scenario.tables.iter().any(is_local_database);
+        // One commit, which may take half of a message, must hold a few rows. Older levels have no pieces.
+        let has_small_messages = seed % 7 < 3 && !scenario.settings.start_on_old_version;
+        scenario.settings.max_message_bytes =
+            has_small_messages.then(|| (16 << 10).max(8 * scenario.settings.row_bytes));
         scenario
     }
 
@@ -102,7 +108,7 @@ impl Scenario {
         self
     }
 
-    /// Sometimes adds a fault that lasts through the operations and the other faults.
+    /// Sometimes adds a fault that precedes the operations and the other faults, and affects them all.
     pub(super) fn add_background_fault(&mut self, random: &mut Random) {
         let (target, fault, for_ms) = if self.nodes > 1 && random.chance(12) {
             // Every transfer of a table takes many seconds, as that of a large table does.
@@ -112,6 +118,19 @@ impl Scenario {
             // One node misses the operations, and has to catch up with all their effects at once.
             let fault = random.pick(&[Fault::Cut, Fault::Cut, Fault::Kill]);
             (Target::Nodes(vec![self.operations[0].via + 1]), fault, 22_000)
+        } else if random.chance(12) {
+            // Checkpoints are frequent and hardly fit, and the node often needs a snapshot too.
+            let target = Target::Nodes(vec![random.index(POSITIONS)]);
+            self.settings =
+                Settings { initial_rows: 20, row_bytes: 50_000, checkpoint_bytes: 4 << 10, ..self.settings };
+            if random.chance(60) {
+                let (trigger, target) = (Trigger::At(0), target.clone());
+                self.faults.push(PlannedFault { trigger, target, fault: Fault::Cut, for_ms: 7_000 });
+            }
+            (target, Fault::SmallDisk { free_bytes: random.pick(&SMALL_DISKS) }, 22_000)
+        } else if self.nodes > 2 && random.chance(12) {
+            // Later, the cluster is seldom calm enough for a node to start with damage.
+            (target(random), Fault::FlippedBit { seed: random.next() }, 0)
         } else {
             return;
         };
@@ -216,6 +235,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         max_latency_ms: random.pick(&[1, 1, 10, 40]),
         disk_latency_ms: random.pick(&[0, 1, 3, 10]),
         checkpoint_bytes: random.pick(&[4 << 10, 64 << 10, 64 << 20]),
+        max_message_bytes: None,
         replace_after_s: random.pick(&[6, 600, 600]),
         start_together: random.chance(50),
         create_at_start: random.chance(30),
@@ -361,6 +381,8 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
             bytes_per_s: random.pick(&[30_000, 100_000, 10_000_000]),
         },
         Fault::FullDisk,
+        Fault::SmallDisk { free_bytes: random.pick(&SMALL_DISKS) },
+        Fault::FlippedBit { seed: random.next() },
         Fault::SlowDisk { latency_ms: random.pick(&[50, 300, 2_000, 2_000]) },
         Fault::ClockJump { by_ms: random.pick(&[-3_600_000, -5_000, 5_000, 30_000, 3_600_000]) },
         Fault::WipedDisk,
@@ -374,6 +396,8 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
 pub(super) fn duration_ms(fault: &Fault, random: &mut Random) -> u64 {
     match fault {
         Fault::SlowLinks { .. } | Fault::SlowDisk { .. } => random.pick(&[3_000, 15_000, 30_000]),
+        // A checkpoint soon replaces most damaged files.
+        Fault::FlippedBit { .. } => random.pick(&[0, 0, 400, 7_000]),
         _ => {
             random.pick(&[50, 400, 1_500, 2_500, 4_000, 4_000, 7_000, 7_000, 12_000, 22_000])
                 + random.below(500)

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::faults::Fault;
 use crate::known;
 use crate::operations::Operation;
-use crate::report::Report;
+use crate::report::{Milestone, Report};
 use crate::scenario::Scenario;
 
 /// The totals of a search.
@@ -24,6 +24,7 @@ pub struct Summary {
     pub successes: BTreeMap<String, (u64, u64)>,
     rows: BTreeMap<String, (usize, usize)>,
     overlaps: BTreeMap<(String, String), u64>,
+    milestones: BTreeMap<Milestone, u64>,
 }
 
 impl Summary {
@@ -32,6 +33,7 @@ impl Summary {
         self.runs += 1;
         self.simulated_ms += report.simulated_ms;
         report.overlaps.iter().for_each(|overlap| *self.overlaps.entry(overlap.clone()).or_default() += 1);
+        report.milestones.iter().for_each(|milestone| *self.milestones.entry(*milestone).or_default() += 1);
         for (kind, (succeeded, attempted)) in &report.successes {
             let total = self.successes.entry(kind.clone()).or_default();
             *total = (total.0 + succeeded, total.1 + attempted);
@@ -72,6 +74,7 @@ impl fmt::Display for Summary {
         for (class, (checked, excused)) in &self.rows {
             writeln!(f, "  {class}: {checked} checked, {excused} excused")?;
         }
+        writeln!(f, "Runs that reached rare states: {:?}", self.milestones)?;
         for (name, seeds) in &self.known {
             writeln!(f, "Known failure {name}: {} runs, such as seed {}", seeds.len(), seeds[0])?;
         }
