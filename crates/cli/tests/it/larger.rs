@@ -26,7 +26,7 @@ const MOVE_BYTES: u64 = 20 << 20;
 const GROWTH_BYTES: u64 = 16 << 20;
 
 /// An incompressible string: a different slice of a long random string for each record.
-fn body(id: u64) -> &'static str {
+pub(crate) fn body(id: u64) -> &'static str {
     static LETTERS: LazyLock<String> = LazyLock::new(|| {
         let mut state = 1_u64;
         let mut letter = |_| {
@@ -43,7 +43,7 @@ fn record(id: u64) -> String {
     format!("{{\"id\":{id},\"text\":\"{}\"}}", body(id))
 }
 
-fn resident_bytes(node: &Running, figure: &str) -> u64 {
+pub(crate) fn resident_bytes(node: &Running, figure: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", node.id())).expect("the process runs");
     let line = status.lines().find_map(|line| line.strip_prefix(figure)).expect("the figure is there");
     let kilobytes = line.trim_start_matches(':').trim().trim_end_matches(" kB");

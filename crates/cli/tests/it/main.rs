@@ -6,6 +6,8 @@ mod backup;
 mod beam;
 mod bench;
 #[cfg(target_os = "linux")]
+mod capped;
+#[cfg(target_os = "linux")]
 mod clock_skew;
 mod cluster;
 mod cluster_backups;
