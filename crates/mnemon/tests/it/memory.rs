@@ -65,3 +65,18 @@ async fn a_write_that_does_not_fit_on_another_node_is_refused_on_every_placement
     }
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_transformation_is_not_refused_halfway() {
+    let nodes = cluster_with("memory_transform", 1, |node| {
+        node.resp(([127, 0, 0, 1], 0).into()).password("operator")
+    })
+    .await;
+    let table = define::<File>(&nodes[0], "local").await.unwrap();
+    table.write(&File { id: 1, text: "x".repeat(100_000) }).await.unwrap();
+    let figures = ProcessMemory { limit: 1 << 30, free: 0, held: 1 << 30 };
+    nodes[0].catalog().maintenance().memory().set_gauge(Arc::new(move || Some(figures)));
+    let mut client = Client::connect(&nodes[0], 0).await;
+    client.check(&[("T.TRANSFORM local ATTRS id,body RENAME text:body", "1")]).await;
+    stop(nodes).await;
+}

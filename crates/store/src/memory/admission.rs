@@ -156,6 +156,10 @@ impl Write<'_> {
         cost: &Cost,
         lengths: Lengths<'_>,
     ) -> Result<Reservation, StoreError> {
+        // A rewrite has built its rows before it begins, and its rollback must not fail.
+        if ops.iter().all(|(copy, _)| copy.unlogged.load(Relaxed)) && !ops.is_empty() {
+            return Ok(Reservation::NONE);
+        }
         let (others, group) = match self.replication {
             Replication::None => (Vec::new(), None),
             Replication::Eventual(others) => (others(), None),
