@@ -191,8 +191,9 @@ impl GroupDirectory {
         let meta = &directory.manifest().meta;
         let snapshot = if meta.is_empty() { None } else { Some(SnapshotMeta::read(meta)?) };
         // A member publishes its first snapshot before it opens its log. Taking it for a new one would reuse its ID.
+        // Checkpoints alone are left by an interrupted `adopt`.
         if snapshot.is_none()
-            && let Some(file) = data_files(&**directory.disc())?.first()
+            && let Some(file) = data_files(&**directory.disc())?.iter().find(|name| !name.ends_with(".ckp"))
         {
             return Err(GroupError::Damaged(format!("the manifest is missing, although {file} exists")));
         }
@@ -412,6 +413,18 @@ mod tests {
     use super::*;
     use crate::placement::GroupChange;
     use crate::registry::RegistryChange;
+
+    #[test]
+    fn a_directory_without_a_manifest_is_damaged_only_if_it_has_had_a_log() {
+        let disc = mnemon_disc::testing::FaultyDisc::new();
+        let open =
+            || GroupDirectory::on(Arc::new(disc.clone()), || [1; 16]).map(|opened| opened.membership());
+        open().unwrap();
+        disc.put("table-0000000000000001-0000000000000007.ckp", vec![1]);
+        assert!(matches!(open(), Ok(None)));
+        disc.put("has-log", Vec::new());
+        assert!(open().is_err());
+    }
 
     #[test]
     fn snapshots_keep_the_registries_and_open_without_them() {
