@@ -184,6 +184,7 @@ impl Shared {
 
     /// Marks the replica as closed and wakes all waiting callers.
     pub(crate) fn close(&self, failure: Option<String>) {
+        self.stall.set_working(false);
         self.closed.send_replace(Some(failure));
         self.proposals.lock().close();
         self.readers.lock().clear();

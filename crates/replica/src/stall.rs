@@ -12,7 +12,7 @@ use crate::raft_replica::RaftReplica;
 use crate::reads::fail_readers;
 use crate::timing::Timing;
 
-const CAUSE: &str = "the disk of this replica has stalled; check the volume, or use another node";
+const CAUSE: &str = "the disk of this replica has stalled, or it is loading a large snapshot; check the volume, or use another node";
 
 /// Whether the engine's thread is blocked.
 #[derive(Default)]
