@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mnemon_resp::protocol::Reply;
+use mnemon_testkit::Random;
 use serde_json::{Value, json};
 
 use super::{Pending, TableClient};
@@ -34,9 +35,15 @@ pub(super) fn balance_in(reply: &Reply) -> Option<i64> {
     text(reply).map_or_else(|| records(reply).next()?["n"].as_i64(), |text| text.parse().ok())
 }
 
+/// Letters that a checkpoint cannot compress, so that a table can outgrow a small disk.
+fn padding(key: &str, bytes: usize) -> String {
+    let mut random = Random::from_state(key.bytes().fold(0, |state, byte| state << 8 | u64::from(byte)));
+    (0..bytes).map(|_| char::from(b'g' + random.below(20) as u8)).collect()
+}
+
 impl TableClient {
     async fn set(&mut self, key: &str, value: u64, bytes: usize, ttl_ms: Option<u64>) -> Result<(), Failure> {
-        let (table, padding) = (self.table(), "x".repeat(bytes));
+        let (table, padding) = (self.table(), padding(key, bytes));
         let (command, option) = match table.database() {
             Some(_) if bytes > 0 => (format!("SET {key} {padding}"), "PX"),
             Some(_) => (format!("SET {key} {value}"), "PX"),
