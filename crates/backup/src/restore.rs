@@ -286,8 +286,7 @@ impl<R: Read> Run<'_, R> {
         let mut bulk_load = self.catalog.admin().bulk_load_aside(table.schema.clone()).await?;
         if bulk_load.is_elsewhere() {
             // The table was created empty on its nodes, and is already visible.
-            let action =
-                Action::InPlace { clear: true, schema: Box::new(Schema::clone(&bulk_load.table().schema())) };
+            let action = Action::in_place(bulk_load.table(), true);
             drop(bulk_load);
             let filled = self.fill_in_place(table, &action, true).await;
             if filled.is_err() && self.catalog.admin().drop_table(table.name()).await.is_ok() {

@@ -14,7 +14,7 @@ use crate::key_timestamps::{CounterLocation, Parts, Share};
 use crate::table::Locked;
 
 /// Maximum combined size of a key and its value: half the message limit between nodes.
-pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
+pub(crate) const MAX_ROW_BYTES: usize = mnemon_store::group::MAX_COMMIT_BYTES;
 /// Approximate maximum length of a decimal number.
 const MAX_NUMBER_BYTES: usize = 20;
 
@@ -53,10 +53,6 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
     if relies_on_absence {
         return Err(StoreError::Eventual(table));
     }
-    let is_mergeable = |collection: &Collection| {
-        matches!(collection, Collection::Hash(_) | Collection::Set(_) | Collection::Bag(_))
-            && !collection.has_field_expiry()
-    };
     match op {
         Op::ChangeList { .. }
         | Op::ChangeSortedSet { .. }
@@ -64,7 +60,7 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
         | Op::ChangeFieldExpiry { .. } => {
             return Err(StoreError::Unmergeable(table));
         }
-        Op::PutCollection { collection, .. } if !is_mergeable(collection) => {
+        Op::PutCollection { collection, .. } if !collection.is_mergeable() => {
             return Err(StoreError::Unmergeable(table));
         }
         _ => {}

@@ -179,6 +179,12 @@ impl Collection {
         Hash::of(self).is_some_and(Hash::has_field_expiry)
     }
 
+    /// Whether an eventual table can store this value.
+    #[must_use]
+    pub fn is_mergeable(&self) -> bool {
+        matches!(self, Self::Hash(_) | Self::Set(_) | Self::Bag(_)) && !self.has_field_expiry()
+    }
+
     /// Estimates the memory used by the elements and by the collection itself, which dominates in a small
     /// collection.
     #[must_use]

@@ -2,10 +2,11 @@
 
 use std::io::Read;
 
-use mnemon_store::{Row, StoreError};
+use mnemon_store::group::MAX_COMMIT_BYTES;
+use mnemon_store::{Row, StoreError, Value};
 use mnemon_table::Rekeying;
-use mnemon_table::schema::{Placement, Schema};
-use mnemon_table::{Catalog, TableError};
+use mnemon_table::schema::{Consistency, Placement, Schema};
+use mnemon_table::{Catalog, Table, TableError};
 
 use super::homes::Homes;
 use super::{Mode, RestorePlan};
@@ -25,6 +26,7 @@ pub(super) enum Action {
     /// Fill the existing table. Records must fit `schema`.
     InPlace {
         clear: bool,
+        is_eventual: bool,
         schema: Box<Schema>,
     },
 }
@@ -54,7 +56,7 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
                 // Keeping existing rows requires a readable table, so fail if the table is damaged.
                 present.check_open()?;
             }
-            let schema = present.schema().as_ref().clone();
+            let schema = present.schema().clone();
             if schema.kind() != table.schema.kind() {
                 return misfit(&format!(
                     "the existing table is of kind {:?}, but the one in the backup is of kind {:?}",
@@ -68,7 +70,7 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
                      again, and the program will apply the missing ones",
                 );
             }
-            Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
+            Ok(Action::in_place(&present, mode != Mode::Keep))
         }
         _ if table.database => misfit("this node has no numbered database of that name"),
         present => {
@@ -170,6 +172,11 @@ pub(super) fn check<R: Read>(
 }
 
 impl Action {
+    pub(super) fn in_place(table: &Table, clear: bool) -> Self {
+        let is_eventual = table.consistency() == Consistency::Eventual;
+        Self::InPlace { clear, is_eventual, schema: Box::new(Schema::clone(&table.schema())) }
+    }
+
     /// The conversion of the backup's keys, if the existing table encodes them differently.
     pub(super) fn rekeying(&self, table: &BackedTable) -> Option<Rekeying> {
         let Self::InPlace { schema, .. } = self else { return None };
@@ -193,8 +200,23 @@ pub(super) fn admit(
         })?;
     }
     match action {
+        Action::InPlace { is_eventual: true, .. } if !is_mergeable(&row) => Err(BackupError::Misfit {
+            table: table.name().to_owned(),
+            cause: "an eventual table cannot store a list, sorted set, stream, expiring field or row above 32 MiB; \
+                    make the table strongly consistent first"
+                .to_owned(),
+        }),
         Action::InPlace { schema, .. } => fits(table, schema, &row).map(|()| row),
         Action::Aside { .. } | Action::Skip => Ok(row),
+    }
+}
+
+/// Whether an eventual table accepts a row. It is cleared before it is filled, so a later refusal would leave it incomplete.
+fn is_mergeable(row: &Row) -> bool {
+    let fits = |bytes: usize| row.key().len() + bytes <= MAX_COMMIT_BYTES;
+    match row.value() {
+        Value::Bytes(body) => fits(body.len()),
+        Value::Collection(collection) => collection.is_mergeable() && fits(collection.memory()),
     }
 }
 

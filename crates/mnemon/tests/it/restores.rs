@@ -127,6 +127,22 @@ async fn read_only_eventual_tables_are_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_an_eventual_database_cannot_store_leaves_it_unchanged() {
+    let nodes = cluster_with("unmergeable_restore", 1, |node| {
+        node.resp(([127, 0, 0, 1], 0).into()).password("operator")
+    })
+    .await;
+    let mut client = Client::connect(&nodes[0], 0).await;
+    client.check(&[("RPUSH list a", "1")]).await;
+    nodes[0].backup(Some("b"), None).await.unwrap();
+    let eventual = "T.PLACE db0 COPIES all STORAGE ram CONSISTENCY eventual";
+    client.check(&[("DEL list", "1"), (eventual, "OK"), ("SET kept 1", "OK")]).await;
+    nodes[0].restore("b", RestorePlan::only(["db0".to_owned()], Mode::Clear)).await.unwrap_err();
+    client.check(&[("GET kept", "1")]).await;
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cut_keeps_the_rows_of_an_idle_table_that_moves_before_it_is_read() {
     let nodes = cluster("cut_before_move", 1).await;
     let catalog = nodes[0].catalog();

@@ -22,7 +22,7 @@ use crate::directory::{NOT_IN_PARTITIONS, Partitioned, database_number};
 use crate::error::TableError;
 use crate::local::StoredTable;
 use crate::prepared::Prepared;
-use crate::schema::Schema;
+use crate::schema::{Consistency, Schema};
 use crate::schema_history::first_version_of;
 use crate::table::{Shared, Table};
 use crate::table_version::{Backing, TableVersion};
@@ -84,6 +84,12 @@ impl TableVersion {
     #[must_use]
     pub fn partitions(&self) -> Option<&Arc<Partitioned>> {
         self.remote.as_ref()?.partitions.as_ref()
+    }
+
+    /// The consistency of the rows. That of a partitioned database is in its layout, not in its schema.
+    #[must_use]
+    pub fn consistency(&self) -> Consistency {
+        self.partitions().map_or(self.schema().consistency(), |of| of.partition_layout.consistency)
     }
 
     /// The handle that describes the table's current location.

@@ -11,6 +11,7 @@ pub(in crate::admin) mod large_row;
 pub(in crate::admin) mod row_ops;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon_store::{Check, Commit, Op, Row, SchemaChange, SchemaJob, StoreError, TableOp};
 use tokio::sync::MutexGuard;
@@ -31,6 +32,9 @@ use row_ops::{Batch, add_to_bag, delete, put};
 const BATCH_ROWS: usize = 256;
 /// The largest row that one commit writes to a local table. An entry of the log holds 1 GiB.
 const LOCAL_ROW_BYTES_MAX: usize = 1_000 << 20;
+/// Together, these outlast another node's report that it has no memory.
+const MEMORY_RETRIES: u32 = 40;
+const MEMORY_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A bulk load in progress, which blocks other schema changes. Dropping an aside load before
 /// [`BulkLoad::finish`] leaves no trace. For in-place loads, see the module documentation.
@@ -362,7 +366,20 @@ impl<'c> BulkLoad<'c> {
 
     async fn write(&mut self, ops: Option<Vec<Op<'_>>>) -> Result<(), TableError> {
         let (Some(ops), table) = (ops, self.table.id()) else { return Ok(()) };
-        self.submit(Vec::from_iter(ops.into_iter().map(|op| TableOp { table, op }))).await
+        let ops = Vec::from_iter(ops.into_iter().map(|op| TableOp { table, op }));
+        // The old rows may be gone already, but their memory is freed and reported only after a delay.
+        let retries = if matches!(self.way, LoadMode::InPlace { .. } | LoadMode::Elsewhere { .. }) {
+            MEMORY_RETRIES
+        } else {
+            0
+        };
+        for _ in 0..retries {
+            match self.submit(ops.clone()).await {
+                Err(TableError::OutOfMemory(_)) => tokio::time::sleep(MEMORY_RETRY_PAUSE).await,
+                written => return written,
+            }
+        }
+        self.submit(ops).await
     }
 
     pub(in crate::admin) async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {

@@ -59,9 +59,7 @@ impl Admin {
                 return Ok(None);
             }
             let table = self.directory.get(name)?;
-            let consistency =
-                table.partitions().map_or(table.schema().consistency(), |of| of.partition_layout.consistency);
-            if consistency == Consistency::Eventual {
+            if table.consistency() == Consistency::Eventual {
                 return Ok(None);
             }
             let (batches, received) = mpsc::channel(1);
