@@ -40,6 +40,7 @@ impl Scenario {
             disk_latency_ms: 0,
             checkpoint_bytes: 64 << 20,
             max_message_bytes: None,
+            insert_bytes: 0,
             replace_after_s: 600,
             start_together: false,
             create_at_start: false,

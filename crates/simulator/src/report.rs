@@ -46,7 +46,9 @@ pub enum Milestone {
 
 impl Milestone {
     pub(crate) fn reach(self) {
-        timeline::with_report(|report| report.milestones.insert(self));
+        if timeline::with_report(|report| report.milestones.insert(self)) {
+            timeline::note("run", format_args!("reached {self:?}"));
+        }
     }
 }
 

@@ -85,6 +85,9 @@ pub struct Settings {
     pub initial_rows: usize,
     /// The size of each of these rows.
     pub row_bytes: usize,
+    /// The size of the rows that clients insert later. Checkpoints are rare unless the log grows as large as the table.
+    #[serde(default)]
+    pub insert_bytes: usize,
 }
 
 /// A table, or a numbered database if its name is `dbN`.

@@ -177,7 +177,7 @@ impl TableClient {
     async fn call(&mut self, workload: Workload) -> Result<(), Failure> {
         let (is_write, number) = (self.random.chance(50), self.random.below(rows::KEYS));
         match workload {
-            Workload::Rows => self.insert(1).await.map(drop),
+            Workload::Rows => self.insert(self.cluster.scenario.settings.insert_bytes.max(1)).await.map(drop),
             Workload::Registers if is_write => self.write_register(number).await,
             Workload::Registers => self.read_register(number).await.map(drop),
             Workload::Counters if is_write => self.increment(number).await,

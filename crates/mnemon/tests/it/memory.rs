@@ -6,7 +6,7 @@ use std::time::Duration;
 use mnemon::{Error, ProcessMemory};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{cluster_with, stop};
+use crate::cluster::{cluster, cluster_with, stop};
 use crate::placements::{EVENTUAL, STRONG, define};
 use crate::processes::LIMIT;
 use crate::remote_commands::Client;
@@ -68,15 +68,13 @@ async fn a_write_that_does_not_fit_on_another_node_is_refused_on_every_placement
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_local_transformation_is_not_refused_halfway() {
-    let nodes = cluster_with("memory_transform", 1, |node| {
-        node.resp(([127, 0, 0, 1], 0).into()).password("operator")
-    })
-    .await;
+    let nodes = cluster("memory_transform", 1).await;
     let table = define::<File>(&nodes[0], "local").await.unwrap();
     table.write(&File { id: 1, text: "x".repeat(100_000) }).await.unwrap();
     let figures = ProcessMemory { limit: 1 << 30, free: 0, held: 1 << 30 };
     nodes[0].catalog().maintenance().memory().set_gauge(Arc::new(move || Some(figures)));
-    let mut client = Client::connect(&nodes[0], 0).await;
-    client.check(&[("T.TRANSFORM local ATTRS id,body RENAME text:body", "1")]).await;
+    let shortened = |old: File| File { text: old.text[1..].to_owned(), ..old };
+    let table = nodes[0].transform_table("local", shortened).await.unwrap();
+    assert_eq!(table.read(&1).await.unwrap().unwrap().text.len(), 99_999);
     stop(nodes).await;
 }

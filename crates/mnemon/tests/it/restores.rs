@@ -135,7 +135,7 @@ async fn a_backup_that_an_eventual_database_cannot_store_leaves_it_unchanged() {
     let mut client = Client::connect(&nodes[0], 0).await;
     client.check(&[("RPUSH list a", "1")]).await;
     nodes[0].backup(Some("b"), None).await.unwrap();
-    let eventual = "T.PLACE db0 COPIES all STORAGE ram CONSISTENCY eventual";
+    let eventual = "T.PLACE db0 CONSISTENCY eventual";
     client.check(&[("DEL list", "1"), (eventual, "OK"), ("SET kept 1", "OK")]).await;
     nodes[0].restore("b", RestorePlan::only(["db0".to_owned()], Mode::Clear)).await.unwrap_err();
     client.check(&[("GET kept", "1")]).await;

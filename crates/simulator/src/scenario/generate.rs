@@ -18,7 +18,7 @@ use crate::workloads::Workload;
 /// Positions are drawn below this number, which most cluster sizes divide.
 const POSITIONS: usize = 420;
 /// The free bytes of small disks. They lie on both sides of the sizes of a patch, a table and a log segment.
-const SMALL_DISKS: [u64; 5] = [16 << 10, 300 << 10, 700 << 10, 1_500 << 10, 5 << 20];
+const SMALL_DISKS: [u64; 5] = [16 << 10, 150 << 10, 300 << 10, 1_500 << 10, 5 << 20];
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
@@ -34,10 +34,10 @@ impl Scenario {
         scenario.settings.shares_databases = seed % 2 == 1
             && !scenario.settings.start_on_old_version
             && !scenario.tables.iter().any(is_local_database);
-        // One commit, which may take half of a message, must hold a few rows. Older levels have no pieces.
+        // Each piece takes a round trip, so the initial rows get only two each. Older levels have no pieces.
         let has_small_messages = seed % 7 < 3 && !scenario.settings.start_on_old_version;
         scenario.settings.max_message_bytes =
-            has_small_messages.then(|| (16 << 10).max(8 * scenario.settings.row_bytes));
+            has_small_messages.then(|| (16 << 10).max(80 * scenario.settings.row_bytes));
         scenario
     }
 
@@ -121,8 +121,9 @@ impl Scenario {
         } else if random.chance(12) {
             // Checkpoints are frequent and hardly fit, and the node often needs a snapshot too.
             let target = Target::Nodes(vec![random.index(POSITIONS)]);
-            self.settings =
-                Settings { initial_rows: 20, row_bytes: 50_000, checkpoint_bytes: 4 << 10, ..self.settings };
+            let settings = &mut self.settings;
+            (settings.initial_rows, settings.row_bytes) = (50, 4_000);
+            (settings.insert_bytes, settings.checkpoint_bytes) = (2_000, 4 << 10);
             if random.chance(60) {
                 let (trigger, target) = (Trigger::At(0), target.clone());
                 self.faults.push(PlannedFault { trigger, target, fault: Fault::Cut, for_ms: 7_000 });
@@ -248,6 +249,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,
         row_bytes,
+        insert_bytes: 0,
     }
 }
 

@@ -5,7 +5,7 @@ use mnemon_simulator::{Fault, Milestone, Scenario, Workload};
 
 use crate::runner;
 
-/// Runs a table of 200 kB, with a tiny log and tiny messages, through these faults of the third node.
+/// Runs a table of 200 kB, with a tiny log and rows in two pieces, through these faults of the third node.
 #[cfg(test)]
 fn assert_reaches(copies: Copies, faults: &[(Fault, u64)], milestone: Milestone) {
     let placement = Placement { copies, storage: Storage::Disc, partitions: None, is_eventual: false };
@@ -24,7 +24,8 @@ fn assert_reaches(copies: Copies, faults: &[(Fault, u64)], milestone: Milestone)
     };
     let settings = &mut scenario.settings;
     (settings.initial_rows, settings.row_bytes, settings.think_ms) = (50, 4_000, 100);
-    (settings.checkpoint_bytes, settings.max_message_bytes) = (4 << 10, Some(32 << 10));
+    (settings.checkpoint_bytes, settings.max_message_bytes) = (4 << 10, Some(320 << 10));
+    settings.insert_bytes = 4_000;
     let report = runner().run(&scenario);
     assert!(report.violation.is_none(), "{:?}", report.violation);
     assert!(report.milestones.contains(&milestone), "{:?}", report.milestones);
@@ -32,11 +33,11 @@ fn assert_reaches(copies: Copies, faults: &[(Fault, u64)], milestone: Milestone)
 
 #[test]
 fn a_replica_on_a_small_disk_saves_patches_and_stays_current() {
-    assert_reaches(Copies::All, &[(Fault::SmallDisk { free_bytes: 100 << 10 }, 4_000)], Milestone::Patch);
+    assert_reaches(Copies::All, &[(Fault::SmallDisk { free_bytes: 400 << 10 }, 4_000)], Milestone::Patch);
 }
 
 #[test]
 fn an_alarm_names_the_disk_on_which_a_snapshot_does_not_fit() {
-    let faults = [(Fault::SmallDisk { free_bytes: 16 << 10 }, 8_000), (Fault::Cut, 6_000)];
+    let faults = [(Fault::SmallDisk { free_bytes: 16 << 10 }, 12_000), (Fault::Cut, 10_000)];
     assert_reaches(Copies::All, &faults, Milestone::ReportedLackOfSpace);
 }
