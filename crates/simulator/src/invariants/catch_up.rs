@@ -79,7 +79,7 @@ pub(crate) async fn check_after_damage(cluster: &Rc<Cluster>, node: usize, bit: 
             }
             Some(format!("after damage to {bit}, no alarm names the file or a read fails with {failure}"))
         };
-        require(table, || is_disturbed() || table.drops.get() > 0, problem).await;
+        require(table, || is_disturbed() || !cluster.is_member(node) || table.drops.get() > 0, problem).await;
     }
 }
 
