@@ -42,7 +42,10 @@ impl Disk {
     pub(crate) fn flip_bit(&self, random: &mut Random) -> Option<FlippedBit> {
         let kind = random.pick(&KINDS);
         let mut files = Vec::new();
-        for (path, directory) in self.state.directories.lock().iter() {
+        // A damaged backup is refused, which the checks of backups would report.
+        for (path, directory) in
+            self.state.directories.lock().iter().filter(|(path, _)| !path.ends_with("backups"))
+        {
             let names = directory.files.names().into_iter().filter(|name| name.starts_with(kind));
             files.extend(names.map(|name| (path.clone(), name)));
         }
