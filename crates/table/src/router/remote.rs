@@ -86,12 +86,6 @@ impl TableVersion {
         self.remote.as_ref()?.partitions.as_ref()
     }
 
-    /// The consistency of the rows. That of a partitioned database is in its layout, not in its schema.
-    #[must_use]
-    pub fn consistency(&self) -> Consistency {
-        self.partitions().map_or(self.schema().consistency(), |of| of.partition_layout.consistency)
-    }
-
     /// The handle that describes the table's current location.
     pub(crate) fn current(&self) -> Arc<Table> {
         // A database keeps its local handle when it is placed on other nodes, so look it up by name.
@@ -186,6 +180,12 @@ impl TableVersion {
 }
 
 impl Table {
+    /// The consistency of the rows. That of a partitioned database is in its layout, not in its schema.
+    #[must_use]
+    pub fn consistency(&self) -> Consistency {
+        self.partitions().map_or(self.schema().consistency(), |of| of.partition_layout.consistency)
+    }
+
     /// Creates the handle of a remote table. `before` is the local replica that it replaces, if any.
     pub(crate) fn remote(
         remote: Remote,
