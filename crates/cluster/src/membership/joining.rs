@@ -390,12 +390,16 @@ impl Entering {
     /// Waits for the entries committed while this node was down, and announces its current address.
     async fn catch_up(&self, member: &Arc<RaftReplica>) {
         let others = async {
+            let mut started = tokio::time::Instant::now();
             while let Err(cause) = member.read().await {
                 tracing::warn!(%cause, "waiting for the other nodes of the cluster");
                 announce(&self.state_sender, State::Entering(cause.to_string()));
                 if member.closed().is_some() || matches!(*self.state_sender.borrow(), State::Removed(_)) {
                     return false;
                 }
+                // A replica on a stalled disk refuses reads at once.
+                tokio::time::sleep_until(started + mnemon_disc::STALL_CHECK_INTERVAL).await;
+                started = tokio::time::Instant::now();
             }
             true
         };

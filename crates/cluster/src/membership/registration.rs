@@ -18,6 +18,7 @@ pub(crate) async fn register(main: Arc<RaftReplica>, announcer: Announcer, zone:
             if main.closed().is_some() {
                 return;
             }
+            tokio::time::sleep(crate::replicas::groups::CHECK_INTERVAL).await;
         }
         let (mut status, own) = (main.status(), main.membership().member);
         drop(status.wait_for(|now| now.is_settled(own)).await);
