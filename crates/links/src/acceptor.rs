@@ -32,7 +32,7 @@ const REPLY_BYTES: usize = 64 << 20;
 const MAX_INBOUND_REQUESTS: usize = 65_536;
 /// The maximum total size of those requests, apart from the small ones.
 pub(crate) const MAX_INBOUND_BYTES: usize = 256 << 20;
-/// Smaller requests are bounded by their number, so that large writes cannot keep out those that control the cluster.
+/// Smaller requests are bounded by their number, so that large writes cannot block control requests.
 const SMALL_REQUEST_BYTES: usize = 4 << 10;
 /// Single calls are numbered from here among a node's connections. The other purposes have fixed places.
 const FIRST_CALL_PLACE: u64 = 512;

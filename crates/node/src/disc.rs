@@ -273,7 +273,7 @@ impl Disc {
         self.schedule.lock().is_due(self.catalog.local_store(), directory, backlog, self.uptime_ms())
     }
 
-    /// The bytes that the log has held since startup, including those that are purged.
+    /// The bytes that the log has held since startup, including purged bytes.
     fn logged_bytes(&self) -> u64 {
         self.replayed_bytes + self.log.statistics().bytes
     }

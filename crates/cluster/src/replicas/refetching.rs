@@ -23,7 +23,7 @@ use crate::network::wire::{Reply, Request, decode, encode};
 pub(crate) struct FailedReplicas {
     /// Groups whose directory is unusable.
     unusable: Mutex<BTreeSet<u32>>,
-    /// Those of them that have a damaged file, each with a description. They are not opened again.
+    /// The groups with a damaged file, each with a description. They are not opened again.
     damaged: Mutex<BTreeMap<u32, String>>,
     /// For each group that is about to be opened again, the tables that its last run has found damaged.
     pub(super) skipped: Mutex<BTreeMap<u32, KnownDamage>>,

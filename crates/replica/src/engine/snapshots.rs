@@ -16,7 +16,7 @@ use crate::retention::Demand;
 use crate::snapshots::{Done, Job, Writing, received_bytes, row_bytes};
 use crate::transfer::SendSnapshotJob;
 
-/// A member that is silent for longer is loading a snapshot, or has a problem with an alarm of its own.
+/// A member that is silent for longer is loading a snapshot, or raises a separate alarm.
 const RESPONDS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Whether the next snapshot may reuse the files of the current one without reading them.

@@ -28,7 +28,7 @@ pub enum Replication<'f> {
     None,
     /// The commit is applied here at once, and later merged by the others.
     Eventual(&'f dyn Fn() -> Vec<String>),
-    /// The commit is applied later, after those that were proposed before it.
+    /// The commit is applied later, after all earlier proposals.
     Raft(&'f dyn Fn() -> Vec<String>),
 }
 

@@ -388,7 +388,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
                 return Err(StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
             }
             match load.apply(self.store, &mut log, &entries) {
-                // A checkpoint may have purged the entries of a table that was dropped meanwhile.
+                // A checkpoint may have purged the entries of a table that has since been dropped.
                 Err(_) if self.store.copy(copy.id()).is_err() => return Ok(()),
                 applied => applied?,
             }

@@ -357,7 +357,7 @@ impl<'c> BulkLoad<'c> {
             replacement.put(rows).await;
             return replacement.finish().await;
         }
-        // The table cannot migrate, so each row must fit in a commit of its own.
+        // The table cannot migrate, so each row must fit in one commit.
         for row in &rows {
             self.write(Some(add_to_bag(row).map_or_else(|| vec![put(row)], Vec::from_iter))).await?;
         }
