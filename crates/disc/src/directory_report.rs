@@ -10,7 +10,7 @@ use crate::error::DiscError;
 use crate::fs_disc::LOCK_NAME;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
 use crate::log::{
-    LOG_MARK, log_segments, lost_log, parse_segment_name, parse_spare_name, segment_name, survey_segment,
+    LOG_MARK, log_segments, lost_segment, parse_segment_name, parse_spare_name, segment_name, survey_segment,
 };
 use crate::lost_manifest::{self, LOST_MANIFEST};
 use crate::manifest::{CheckpointRef, Manifest, parse_manifest_name};
@@ -90,10 +90,10 @@ impl DirectoryReport {
         if look.manifest.is_some() || files.iter().all(|file| file.kind != FileKind::Manifest) {
             files.extend(look.missing(&names));
         }
-        if look.manifest.as_ref().is_none_or(|manifest| manifest.log_from <= 1)
-            && let Some(cause) = lost_log(&names)
+        if let Some((segment, cause)) = lost_segment(disc, &names)
+            && files.iter().all(|file| file.file != segment)
         {
-            files.push(report(&segment_name(1), FileKind::Segment, true, Err(cause)));
+            files.push(report(&segment, FileKind::Segment, true, Err(cause)));
         }
         Ok(Self { node, files })
     }

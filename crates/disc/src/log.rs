@@ -21,6 +21,7 @@ mod committer;
 mod config;
 mod entry_reader;
 mod frame;
+mod mark;
 mod opening;
 mod preparer;
 mod reader;
@@ -44,14 +45,13 @@ pub use committer::Committer;
 pub use config::LogConfig;
 pub use entry_reader::{EntryReader, Location};
 pub use frame::StreamId;
+pub(crate) use mark::{LOG_MARK, lost_segment};
 pub use opening::{Found, LogEnvironment, Opened, Torn, open};
-pub(crate) use opening::{
-    lost_log, read_prefix as read_log_prefix, segments as log_segments, survey_segment,
-};
+pub(crate) use opening::{read_prefix as read_log_prefix, segments as log_segments, survey_segment};
 pub use preparer::Preparer;
 pub use reader::Reader;
 pub use record::{Content, Record};
-pub(crate) use segment::{LOG_MARK, parse_number, parse_segment_name, parse_spare_name, segment_name};
+pub(crate) use segment::{parse_number, parse_segment_name, parse_spare_name, segment_name};
 pub use statistics::{Counters, LATENCY_BUCKETS, LogStatistics};
 pub use synced::Synced;
 pub use worker_run::{WorkerExit, WorkerRun};

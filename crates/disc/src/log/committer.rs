@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::batch::{Batch, Opening};
 use super::frame::{FrameKind, StreamId};
-use super::segment::LOG_MARK;
+use super::mark;
 use super::shared::Shared;
 use super::state::{CommitterState, LogState, cost};
 use super::unsynced::Unsynced;
@@ -234,11 +234,7 @@ impl Committer {
             if is_again { self.shared.disc.rename(name, name) } else { Err(cause) }
         });
         named.map_err(DiscError::io("rename", &spare.name))?;
-        if *first == 1 {
-            // A crash before the marker file exists leaves the first segment empty. The next run then opens
-            // segment 1 again and creates the marker.
-            self.shared.disc.create(LOG_MARK, 0).map_err(DiscError::io("create", LOG_MARK))?;
-        }
+        mark::advance(&*self.shared.disc, *first)?;
         self.shared.counters.opened_segment();
         self.shared.stall.advance();
         self.open = Some((name.clone(), spare.file.clone()));

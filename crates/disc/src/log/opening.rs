@@ -14,10 +14,11 @@ use super::committer::Committer;
 use super::config::LogConfig;
 use super::entry_reader::Location;
 use super::frame::FrameKind;
+use super::mark::lost_segment;
 use super::preparer::Preparer;
 use super::record::{Assembler, Content, Record};
 use super::scan::{End, Scan};
-use super::segment::{self, LOG_MARK, SegmentHeader, parse_segment_name, parse_spare_name, segment_name};
+use super::segment::{self, SegmentHeader, parse_segment_name, parse_spare_name, segment_name};
 use super::shared::Shared;
 use super::state::{LogState, Sealed, Streams};
 use super::statistics::Counters;
@@ -122,7 +123,10 @@ pub fn open<E: From<DiscError>>(
     let config = config.within_limits();
     let names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
     let firsts = segments(&names);
-    let begin = first_needed(&names, &firsts, from)?;
+    if let Some((_, cause)) = lost_segment(&*disc, &names) {
+        return Err(cause.into());
+    }
+    let begin = first_needed(&firsts, from)?;
     let mut walk =
         SegmentReplay { disc: &*disc, node, from, found: Found::default(), assembler: Assembler::default() };
     let mut state = LogState::new(node, &config, from.max(1));
@@ -222,21 +226,12 @@ pub(crate) fn segments(names: &[String]) -> Vec<u64> {
     firsts
 }
 
-/// Returns the error for a directory that has had a log but has no segment left.
-pub(crate) fn lost_log(names: &[String]) -> Option<DiscError> {
-    let is_lost = names.iter().any(|name| name == LOG_MARK) && segments(names).is_empty();
-    is_lost.then(|| DiscError::Missing {
-        file: segment_name(1),
-        what: "recovery must replay the log starting with this segment".to_owned(),
-    })
-}
-
 /// Returns the index of the segment that contains `from`.
-fn first_needed(names: &[String], firsts: &[u64], from: u64) -> Result<usize, DiscError> {
+fn first_needed(firsts: &[u64], from: u64) -> Result<usize, DiscError> {
     let missing = |file: String, what: String| Err(DiscError::Missing { file, what });
     match (firsts.first(), firsts.partition_point(|first| *first <= from.max(1)).checked_sub(1)) {
         (_, Some(place)) => Ok(place),
-        (None, None) if from <= 1 => lost_log(names).map_or(Ok(0), Err),
+        (None, None) if from <= 1 => Ok(0),
         (None, None) => missing("the log".to_owned(), format!("recovery must replay it from entry {from}")),
         (Some(first), None) => {
             let what =
@@ -346,13 +341,13 @@ pub(crate) fn read_prefix<E: From<DiscError>>(
 ) -> Result<(), E> {
     let firsts = segments(names);
     let from = from.or(firsts.first().copied()).unwrap_or(1);
-    let begin = first_needed(names, &firsts, from)?;
+    let begin = first_needed(&firsts, from)?;
     let (found, assembler) = (Found::default(), Assembler::default());
     let mut walk = SegmentReplay { disc, node, from, found, assembler };
     for (place, first) in firsts.iter().enumerate().skip(begin) {
         walk.segment(*first, firsts.get(place + 1).copied(), &mut Vec::new(), &mut replay)?;
     }
-    Ok(())
+    lost_segment(disc, names).map_or(Ok(()), |(_, cause)| Err(cause.into()))
 }
 
 /// Returns the number of valid frames in one segment, their end offset, and the reason they end. Used by the

@@ -18,10 +18,6 @@ pub(crate) const MAX_LEN: u64 = 1 << 30;
 /// margin.
 pub(crate) const MIN_LEN: u64 = 1 << 10;
 
-/// Name of the empty file that distinguishes a lost log from one that was never written. It is created after
-/// the first segment and before that segment's first entry.
-pub(crate) const LOG_MARK: &str = "has-log";
-
 const MAGIC: [u8; 8] = *b"MNEMNLOG";
 
 /// The header at the start of a segment.

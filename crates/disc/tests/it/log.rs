@@ -409,9 +409,9 @@ fn later_frames_distinguish_corruption_from_a_torn_write() {
 }
 
 #[test]
-fn a_missing_segment_is_reported() {
+fn a_missing_segment_is_reported_even_if_it_is_the_last() {
     let payloads: Vec<Vec<u8>> = (1..40_u8).map(|number| vec![number; 100]).collect();
-    let (disc, opened, _) = filled(&payloads);
+    let (disc, _opened, _) = filled(&payloads);
     let names: Vec<String> = disc.names().into_iter().filter(|name| name.starts_with("log-")).collect();
     assert!(names.len() > 3);
     for name in &names {
@@ -419,8 +419,8 @@ fn a_missing_segment_is_reported() {
         for other in disc.names().iter().filter(|other| *other != name) {
             copy.put(other, disc.bytes(other).unwrap());
         }
-        let needs_end = reopened(&copy, if name == names.last().unwrap() { opened.log.next() } else { 1 });
-        assert!(needs_end.as_ref().is_err_and(DiscError::is_damage), "{name}: {needs_end:?}");
+        let found = reopened(&copy, 1);
+        assert!(found.as_ref().is_err_and(DiscError::is_damage), "{name}: {found:?}");
     }
 }
 
