@@ -10,8 +10,16 @@ use crate::disc::{Disc, DiscFile};
 /// The most space that is left free.
 const MAX_MARGIN_BYTES: u64 = 64 << 20;
 
-/// A directory that leaves a sixteenth of the free space unused, up to 64 MiB. The margin is relative, so that a
-/// small file still fits on a nearly full disk.
+/// The part of the free space that is left unused. It is relative, so that a small file still fits on a nearly full disk.
+pub(crate) fn margin_of(free_bytes: u64) -> u64 {
+    (free_bytes / 16).min(MAX_MARGIN_BYTES)
+}
+
+pub(crate) fn nearly_full() -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full")
+}
+
+/// A directory that leaves a sixteenth of the free space unused, up to 64 MiB.
 #[derive(Clone, Debug)]
 pub struct Headroom {
     disc: Arc<dyn Disc>,
@@ -22,13 +30,13 @@ impl Headroom {
     /// Derives the margin from the current free space. Writes that would use it fail with `StorageFull`.
     #[must_use]
     pub fn new(disc: Arc<dyn Disc>) -> Arc<Self> {
-        let margin_bytes = (disc.free_bytes().unwrap_or(0) / 16).min(MAX_MARGIN_BYTES);
+        let margin_bytes = margin_of(disc.free_bytes().unwrap_or(0));
         Arc::new(Self { disc, margin_bytes })
     }
 
     fn check(&self, bytes: u64) -> io::Result<()> {
         if self.free_bytes().is_some_and(|free| free < bytes) {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full"));
+            return Err(nearly_full());
         }
         Ok(())
     }

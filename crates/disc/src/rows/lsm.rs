@@ -24,10 +24,11 @@ use lsm_tree::{
 use parking_lot::Mutex;
 
 use super::linking::link_version;
-use super::merging::Interrupt;
+use super::merging::{Interrupt, free_bytes};
 use super::walk::merged;
 use super::{Entries, MAX_ROW_KEY_BYTES, RowChange, RowSpan, RowTree, RowTrees, VisitKey, salvage};
 use crate::error::DiscError;
+use crate::headroom::{margin_of, nearly_full};
 
 /// The number of cached file descriptors, shared by all trees.
 const DESCRIPTORS: usize = 256;
@@ -221,6 +222,43 @@ impl LsmTree {
         self.tree.as_ref().ok_or(DiscError::Closed)
     }
 
+    /// Writes a batch, unless its keys and values exceed `room_bytes`.
+    fn ingest_within(
+        &self,
+        changes: &mut dyn Iterator<Item = RowChange>,
+        mut room_bytes: u64,
+    ) -> Result<(), DiscError> {
+        let tree = self.tree()?;
+        let _changing = self.changing.lock();
+        let first_new = tree.next_table_id();
+        let mut too_large = None;
+        let written = call_lsm("write", &self.name, || {
+            let mut ingestion = tree.ingestion()?;
+            for (key, value) in changes {
+                if key.len() > MAX_ROW_KEY_BYTES {
+                    too_large = Some(key.len());
+                    return Ok(());
+                }
+                let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
+                room_bytes = room_bytes.checked_sub(bytes as u64).ok_or_else(nearly_full)?;
+                match value {
+                    Some(value) => ingestion.write(key, value)?,
+                    None => ingestion.write_tombstone(key)?,
+                }
+            }
+            ingestion.finish()
+        });
+        let written = match too_large {
+            Some(bytes) => Err(DiscError::TooLarge { bytes: bytes as u64, limit: MAX_ROW_KEY_BYTES as u64 }),
+            None => written,
+        };
+        if written.is_err() {
+            let _compacting = self.compacting.lock();
+            self.remove_leftovers(tree, first_new);
+        }
+        written
+    }
+
     /// Whether enough entries were deleted to justify rewriting the whole tree.
     fn needs_major_compaction(&self) -> bool {
         let entries = self.entries();
@@ -273,33 +311,8 @@ impl RowTree for LsmTree {
     }
 
     fn ingest(&self, changes: &mut dyn Iterator<Item = RowChange>) -> Result<(), DiscError> {
-        let tree = self.tree()?;
-        let _changing = self.changing.lock();
-        let first_new = tree.next_table_id();
-        let mut too_large = None;
-        let written = call_lsm("write", &self.name, || {
-            let mut ingestion = tree.ingestion()?;
-            for (key, value) in changes {
-                if key.len() > MAX_ROW_KEY_BYTES {
-                    too_large = Some(key.len());
-                    return Ok(());
-                }
-                match value {
-                    Some(value) => ingestion.write(key, value)?,
-                    None => ingestion.write_tombstone(key)?,
-                }
-            }
-            ingestion.finish()
-        });
-        let written = match too_large {
-            Some(bytes) => Err(DiscError::TooLarge { bytes: bytes as u64, limit: MAX_ROW_KEY_BYTES as u64 }),
-            None => written,
-        };
-        if written.is_err() {
-            let _compacting = self.compacting.lock();
-            self.remove_leftovers(tree, first_new);
-        }
-        written
+        let free = free_bytes(&self.path);
+        self.ingest_within(changes, free - margin_of(free))
     }
 
     fn compact(&self, ended: &Arc<AtomicBool>) -> Result<(), DiscError> {
@@ -431,5 +444,23 @@ pub(super) fn call_lsm<T>(
         Ok(Err(cause)) => Err(DiscError::corrupt(&file, 0, cause.to_string())),
         // The library trusts data with valid checksums and panics if it is inconsistent.
         Err(_) => Err(DiscError::corrupt(&file, 0, "its files are inconsistent")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_stops_before_it_fills_the_disk_and_leaves_no_file() {
+        let directory = std::env::temp_dir().join(format!("mnemon-lsm-room-{}", std::process::id()));
+        let tree = LsmTrees::new(&directory, 1 << 20).load(1, 1).unwrap();
+        let batch = || (0..100_u8).map(|key| (vec![key], Some(vec![key; 999])));
+        let refused = tree.ingest_within(&mut batch(), 99_999).unwrap_err();
+        assert!(refused.is_full(), "{refused}");
+        assert_eq!(fs::read_dir(tree.path.join(RUNS_NAME)).unwrap().count(), 0);
+        tree.ingest_within(&mut batch(), 100_000).unwrap();
+        assert_eq!(tree.entries().all, 100);
+        fs::remove_dir_all(directory).unwrap();
     }
 }

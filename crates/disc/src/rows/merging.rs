@@ -33,11 +33,13 @@ impl Entries {
     /// Whether the disk has space for the new files, which are written before the old ones are removed. Half
     /// of the free space is left for the log.
     pub(super) fn has_space_for_rewrite(self, bytes: u64, directory: &Path) -> bool {
-        // If the free space is unknown, try anyway.
-        rustix::fs::statvfs(directory).map_or(true, |disc| {
-            disc.f_bavail.saturating_mul(disc.f_frsize) / 2 >= self.remaining_after_rewrite(bytes)
-        })
+        free_bytes(directory) / 2 >= self.remaining_after_rewrite(bytes)
     }
+}
+
+/// The free space of a directory's file system. If it is unknown, any write is tried.
+pub(super) fn free_bytes(directory: &Path) -> u64 {
+    rustix::fs::statvfs(directory).map_or(u64::MAX, |disc| disc.f_bavail.saturating_mul(disc.f_frsize))
 }
 
 /// Interrupts a compaction between two rows, regardless of its size.
