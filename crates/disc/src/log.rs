@@ -422,6 +422,14 @@ impl Log {
         is_stalled
     }
 
+    /// Completes when the disk has [stalled](Self::check_stall). Works with any executor.
+    pub async fn stalled(&self) {
+        if !matches!(Synced::never(self.shared.clone()).await, Err(DiscError::Timeout { .. })) {
+            // A log that has failed or is closed makes no request wait.
+            std::future::pending().await
+        }
+    }
+
     /// The live counters, which do not keep the log open.
     #[must_use]
     pub fn counters(&self) -> Arc<Counters> {

@@ -197,6 +197,14 @@ impl Store {
         let synced = journal.log.synced_before(journal.log.next());
         synced.await.map_err(|cause| StoreError::unsynced(&cause))
     }
+
+    /// Completes when the disk of the log has stalled.
+    pub async fn log_stalled(&self) {
+        match self.journal() {
+            Some(journal) => journal.log.stalled().await,
+            None => std::future::pending().await,
+        }
+    }
 }
 
 impl PendingEntry<'_> {

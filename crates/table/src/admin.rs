@@ -7,6 +7,7 @@ mod allocator;
 mod alter;
 mod backup;
 mod default_copies;
+mod detached;
 mod jobs;
 mod lifecycle;
 mod migration;

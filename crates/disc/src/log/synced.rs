@@ -138,6 +138,13 @@ impl Synced {
         Self { shared, sequence, survives, ticket: None, was_polled: false, has_deadline: false }
     }
 
+    /// Waits with a deadline for an entry that is never written, and starts no sync.
+    pub(super) fn never(shared: Arc<Shared>) -> Self {
+        let mut never = Self::new(shared, u64::MAX, Survives::PowerLoss).with_deadline();
+        never.was_polled = true;
+        never
+    }
+
     /// Fails with `Timeout` if the disk [stalls](super::Log::check_stall). Unlike after other errors, the log then
     /// keeps running, and the entry may still become durable.
     pub fn with_deadline(mut self) -> Self {

@@ -67,6 +67,18 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         }
     }
 
+    // A schema change has a deadline too, also while it waits for another one.
+    hangs.fetch_add(1, Relaxed);
+    let changes = ["T.CREATE new COPIES local STORAGE disc", "T.TTL own 1000000", "T.DROP own"];
+    let codes = tokio::join!(biased; code(changes[0]), code(changes[1]), code(changes[2]));
+    for code in <[String; 3]>::from(codes) {
+        assert!(["OUTCOMEUNKNOWN", "TRYAGAIN"].contains(&code.as_str()), "{code}");
+    }
+    hangs.fetch_sub(1, Relaxed);
+    let create = "T.CREATE newer COPIES local STORAGE disc";
+    within(5, cluster, "the recovery", async || code(create).await == "OK").await;
+    until_all_ready(cluster).await;
+
     // The second command of a client that has left runs only if the first has not timed out.
     for (key, hang) in [(6, 0), (7, 1)] {
         hangs.fetch_add(hang, Relaxed);

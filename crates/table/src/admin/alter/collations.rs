@@ -59,8 +59,7 @@ impl Admin {
             } else if self.directory().is_replicated(name) {
                 self.reshape_replicated(source, schema, None).await.map(drop)
             } else {
-                let copy = tokio::spawn(self.shared().rekey_local_table(source, schema));
-                copy.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+                self.detach(|admin| admin.rekey_local_table(source, schema)).await
             }
         })
     }
@@ -71,12 +70,12 @@ impl Admin {
         name: &str,
         collations: &Collations,
     ) -> Result<(), TableError> {
-        let (admin, name, collations) = (self.shared(), name.to_owned(), collations.to_vec());
-        let change = tokio::spawn(async move {
+        let (name, collations) = (name.to_owned(), collations.to_vec());
+        let change = self.detach(|admin| async move {
             let change = |schema: &Schema| collated(schema, &collations).with_keys_of(schema).alter().build();
             admin.change_settings(&name, &Arc::default(), &change).await
         });
-        change.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        change.await
     }
 
     async fn rekey_local_table(self: Arc<Self>, source: Schema, schema: Schema) -> Result<(), TableError> {

@@ -54,8 +54,8 @@ impl Admin {
         name: &str,
         index: IndexSpec,
     ) -> Result<(), TableError> {
-        let (admin, name) = (self.shared(), name.to_owned());
-        let adding = tokio::spawn(async move {
+        let name = name.to_owned();
+        let adding = self.detach(|admin| async move {
             let listed = admin.register_change(&name, format!("add index {}", index.name));
             let add = |schema: &Schema| {
                 listed.begin()?;
@@ -77,7 +77,7 @@ impl Admin {
             }
             listed.end(added)
         });
-        adding.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        adding.await
     }
 
     /// Drops an index.

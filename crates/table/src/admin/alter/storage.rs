@@ -74,8 +74,7 @@ impl Admin {
                 Some(database) => database,
                 None => self.directory().user_table(name)?,
             };
-            let admin = self.shared();
-            let changed = tokio::spawn(async move {
+            let changed = self.detach(|admin| async move {
                 let what = match storage {
                     Storage::Ram => "storage ram".to_owned(),
                     other => format!("storage {other}, durability {}", durability_text(durability)),
@@ -95,7 +94,7 @@ impl Admin {
                 listed.begin()?;
                 listed.end(admin.change_storage(&table, storage, durability, listed.job()).await)
             });
-            changed.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+            changed.await
         })
     }
 

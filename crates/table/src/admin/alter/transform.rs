@@ -256,8 +256,7 @@ fn transform_anywhere(admin: &Admin, source: Schema, schema: Schema, change: Rec
             admin.storage_controller(&table)?;
         }
         check_fixed_settings(&source, &schema)?;
-        let admin = admin.shared();
-        let transformation = tokio::spawn(async move {
+        let transformation = admin.detach(|admin| async move {
             let listed = admin.register_change(&table.name(), "transform".to_owned());
             let changing = admin.changing.lock().await;
             listed.check_cancelled()?;
@@ -271,7 +270,7 @@ fn transform_anywhere(admin: &Admin, source: Schema, schema: Schema, change: Rec
             listed.begin()?;
             listed.end(admin.transform(&table, schema, change, listed.job()).await)
         });
-        transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        transformation.await
     })
 }
 
