@@ -67,6 +67,15 @@ async fn open_tables(
     Ok((disc.catalog().clone(), Some(disc)))
 }
 
+/// Shuts the cluster down if a later step of the start has failed. The next start could otherwise find its directory
+/// locked and its port in use.
+async fn stop_on_error<T>(step: Result<T, NodeError>, cluster: &mut Option<Cluster>) -> Result<T, NodeError> {
+    if let Some(cluster) = cluster.take_if(|_| step.is_err()) {
+        cluster.shutdown().await;
+    }
+    step
+}
+
 impl Node {
     /// Settings for a new node.
     #[must_use]
@@ -84,12 +93,11 @@ impl Node {
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
         let mut config = StoreConfig::new(settings.clock);
-        config.counters.limits.set_message_bytes(settings.max_message_bytes);
+        let limits = &config.counters.limits;
+        limits.set_message_bytes(settings.max_message_bytes);
         // In a cluster, the main group allows them once it has reached their format level.
-        config.counters.limits.allow_pieces(settings.cluster.address.is_none());
-        if let Some(seed) = Cluster::hash_seed(&settings.cluster, data.as_deref()) {
-            config.hash_seed = seed;
-        }
+        limits.allow_pieces(settings.cluster.address.is_none());
+        config.hash_seed = Cluster::hash_seed(&settings.cluster, data.as_deref()).unwrap_or(config.hash_seed);
         let memory = &config.counters.budget;
         settings.memory_gauge.into_iter().for_each(|gauge| memory.set_gauge(gauge));
         tokio::spawn(memory.release_requests().serve());
@@ -120,7 +128,8 @@ impl Node {
                 processes,
             };
             let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
-            let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
+            let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await;
+            let servers = stop_on_error(servers, &mut cluster).await?;
             let channels = servers.channels().unwrap_or_default();
             cluster.iter_mut().for_each(|cluster| cluster.connect_channels(&channels));
             let (operators, others) = servers.children();

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use mnemon_node::{Node, NodeBuilder};
+use mnemon_node::{Node, NodeBuilder, NodeError};
 use mnemon_testkit::scaled;
 
 use crate::damage::records;
@@ -176,5 +176,16 @@ async fn a_start_with_wrong_settings_costs_no_data() {
             node.shutdown().await;
         }
         assert_all_rows(&data, what).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_that_fails_on_a_taken_port_can_be_repeated_at_once() {
+    let data = place("taken-port");
+    let taken = TcpListener::bind(ANY_PORT).unwrap();
+    for _ in 0..2 {
+        let refused = member(&data).resp(taken.local_addr().unwrap()).start().await.unwrap_err();
+        assert!(matches!(refused, NodeError::Resp(_)), "{refused}");
+        member(&data).start().await.unwrap().shutdown().await;
     }
 }
