@@ -265,9 +265,8 @@ impl RaftReplica {
             return Err(Shortage::Space(Some(needed - free)));
         }
         let needed = offer.row_bytes.saturating_sub(crate::snapshots::row_bytes(store));
-        let memory = mnemon_platform::system::ProcessMemory::read().filter(|_| !store.is_disc_only());
-        match memory.filter(|memory| memory.free < needed) {
-            Some(memory) => Err(Shortage::Memory(Some(needed - memory.free))),
+        match store.memory.free_bytes().filter(|free| *free < needed && !store.is_disc_only()) {
+            Some(free) => Err(Shortage::Memory(Some(needed - free))),
             None => Ok(()),
         }
     }

@@ -155,6 +155,13 @@ impl MemoryBudget {
         }
     }
 
+    /// The bytes that the process may still use, if they are limited.
+    #[must_use]
+    pub fn free_bytes(&self) -> Option<u64> {
+        let gauge = self.meter.lock().gauge.clone();
+        gauge.read().map(|memory| memory.free)
+    }
+
     /// The room at the last measurement.
     #[must_use]
     pub fn room(&self) -> Room {
