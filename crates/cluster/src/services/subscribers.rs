@@ -17,8 +17,8 @@ use mnemon_links::{BoxFuture, Class, NodeId, Reachability};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::CHECK_INTERVAL;
@@ -36,6 +36,7 @@ const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
 const MAX_NAME_BYTES: usize = 64 << 10;
 /// Maximum number of names in one report.
 const REPORT_NAMES: usize = 512;
+const BACKLOG_BYTES: usize = 4 << 20;
 
 /// A channel or pattern.
 type Topic = (Kind, Arc<[u8]>);
@@ -51,16 +52,41 @@ struct Published<'a> {
 }
 
 /// Work for the task that reports to one node.
-enum Job {
-    Report(Topic),
-    /// Drop this sender once the earlier jobs have succeeded or failed.
-    Confirm(oneshot::Sender<()>),
+#[derive(Default)]
+struct Backlog {
+    changed: BTreeSet<Topic>,
+    /// The bytes of all changes. Above [`BACKLOG_BYTES`], they are discarded and all counts are sent instead.
+    bytes: usize,
+    /// Dropped once the changes have been sent, or that has failed.
+    confirmations: Vec<oneshot::Sender<()>>,
+}
+
+/// The queue of a task that reports to one node.
+#[derive(Default)]
+struct Reporter {
+    backlog: Mutex<Backlog>,
+    filled: Notify,
+}
+
+impl Backlog {
+    fn add(&mut self, topic: Topic) {
+        self.bytes += size_of::<Topic>() + topic.1.len();
+        if self.has_overflowed() {
+            self.changed.clear();
+        } else {
+            self.changed.insert(topic);
+        }
+    }
+
+    fn has_overflowed(&self) -> bool {
+        self.bytes > BACKLOG_BYTES
+    }
 }
 
 /// The state of the exchange with each other node.
 #[derive(Default)]
 struct Subscribers {
-    reporters: RwLock<BTreeMap<NodeId, mpsc::UnboundedSender<Job>>>,
+    reporters: RwLock<BTreeMap<NodeId, Arc<Reporter>>>,
     /// The number and arrival time of each node's last report. Locked while the remote counts change.
     received: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
 }
@@ -70,8 +96,8 @@ impl Subscribers {
     pub(crate) fn changed(&self, kind: Kind, name: &[u8]) {
         let name: Arc<[u8]> = name.into();
         for reporter in self.reporters.read().values() {
-            // Fails only while the reporter restarts, or the node is stopping.
-            let _ = reporter.send(Job::Report((kind, name.clone())));
+            reporter.backlog.lock().add((kind, name.clone()));
+            reporter.filled.notify_one();
         }
     }
 
@@ -80,7 +106,8 @@ impl Subscribers {
         let mut confirmations = Vec::new();
         for reporter in self.reporters.read().values() {
             let (sender, confirmation) = oneshot::channel();
-            let _ = reporter.send(Job::Confirm(sender));
+            reporter.backlog.lock().confirmations.push(sender);
+            reporter.filled.notify_one();
             confirmations.push(confirmation);
         }
         Box::pin(async move {
@@ -180,20 +207,17 @@ pub(crate) fn receive(relay: &PubSub, from: NodeId, report: &Report) -> Reply {
 
 /// Runs one reporting task per member, and expires received counts, until the node stops.
 pub(crate) async fn exchange(weak: Weak<PubSub>) {
-    let mut tasks = JoinSet::new();
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<NodeId, AbortHandle>::new());
     while let Some(relay) = weak.upgrade() {
         let members: BTreeSet<NodeId> = relay.peers.members.all().into_values().collect();
-        {
-            let mut reporters = relay.subscribers.reporters.write();
-            // A restart of this task closes the channels of its reporters.
-            reporters.retain(|node, jobs| members.contains(node) && !jobs.is_closed());
-            for node in members {
-                reporters.entry(node).or_insert_with(|| {
-                    let (sender, jobs) = mpsc::unbounded_channel();
-                    tasks.spawn(report_to(weak.clone(), node, jobs));
-                    sender
-                });
-            }
+        running.extract_if(.., |node, _| !members.contains(node)).for_each(|(_, task)| task.abort());
+        relay.subscribers.reporters.write().retain(|node, _| members.contains(node));
+        for node in members {
+            running.entry(node).or_insert_with(|| {
+                let reporter = Arc::<Reporter>::default();
+                relay.subscribers.reporters.write().insert(node, reporter.clone());
+                tasks.spawn(report_to(weak.clone(), node, reporter))
+            });
         }
         while let Some(ended) = tasks.try_join_next() {
             propagate_panic(ended);
@@ -207,32 +231,24 @@ pub(crate) async fn exchange(weak: Weak<PubSub>) {
     }
 }
 
-/// Reports to one node until it leaves the cluster.
-async fn report_to(weak: Weak<PubSub>, node: NodeId, mut jobs: mpsc::UnboundedReceiver<Job>) {
-    let (mut number, mut batch) = (0, Vec::new());
+/// Reports to one node.
+async fn report_to(weak: Weak<PubSub>, node: NodeId, reporter: Arc<Reporter>) {
+    let mut number = 0;
     loop {
         let Some(relay) = weak.upgrade() else { return };
         let Some(channels) = relay.channels.get().cloned() else { return };
-        let (mut changed, mut confirmations) = (BTreeSet::new(), Vec::new());
-        for job in std::mem::take(&mut batch) {
-            match job {
-                Job::Report(topic) => {
-                    changed.insert(topic);
-                }
-                Job::Confirm(sender) => confirmations.push(sender),
-            }
-        }
+        let backlog = std::mem::take(&mut *reporter.backlog.lock());
         let has_subscribers = !channels.is_empty();
-        if has_subscribers || !changed.is_empty() {
+        if has_subscribers || backlog.bytes > 0 {
             let receiver = Receiver { peers: &relay.peers, channels: &channels, node };
-            number = receiver.update(number, changed).await;
+            number =
+                receiver.update(if backlog.has_overflowed() { 0 } else { number }, backlog.changed).await;
         }
-        drop((confirmations, channels, relay));
-        let next = jobs.recv_many(&mut batch, usize::MAX);
-        let count =
-            if has_subscribers { timeout(REFRESH_INTERVAL, next).await.ok() } else { Some(next.await) };
-        if count == Some(0) {
-            return;
+        drop((backlog.confirmations, channels, relay));
+        if has_subscribers {
+            drop(timeout(REFRESH_INTERVAL, reporter.filled.notified()).await);
+        } else {
+            reporter.filled.notified().await;
         }
     }
 }
@@ -331,13 +347,23 @@ mod tests {
         assert_eq!(count("c"), 0);
     }
 
+    #[test]
+    fn the_changes_that_wait_for_a_silent_node_are_bounded_in_bytes() {
+        let mut backlog = Backlog::default();
+        for byte in 0..100 {
+            backlog.add((Kind::Channel, vec![byte; MAX_NAME_BYTES].into()));
+            assert!(backlog.changed.len() * MAX_NAME_BYTES <= BACKLOG_BYTES);
+        }
+        assert!(backlog.has_overflowed());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_confirmation_waits_a_limited_time_for_a_silent_node() {
         let (subscribers, began) = (Subscribers::default(), Instant::now());
-        let (sender, mut jobs) = mpsc::unbounded_channel();
-        subscribers.reporters.write().insert(NODE, sender);
+        let reporter = Arc::<Reporter>::default();
+        subscribers.reporters.write().insert(NODE, reporter.clone());
         let reported = subscribers.reported();
-        drop(jobs.recv().await);
+        reporter.backlog.lock().confirmations.clear();
         reported.await;
         assert_eq!(began.elapsed(), Duration::ZERO);
         subscribers.reported().await;
