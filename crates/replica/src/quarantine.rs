@@ -10,7 +10,7 @@
 //! - While a table is damaged, the member writes no snapshot and admits no other member. Its files and its log stay
 //!   complete for a repair, and no other replica applies its entries.
 //! - No new commit on a damaged table is logged, unless it only clears it. A replay with repaired files would apply it.
-//! - An estimate is stored before new commits use it, so that the next replay can tell whether it has the same versions.
+//! - An estimate is stored before new commits use it, so that the next replay can check whether it has the same versions.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -42,6 +42,16 @@ impl Cluster {
         Self::found_in(kept_place(name), flags, |_| Vec::new())
     }
 
+    /// Creates a cluster whose nodes all have these flags.
+    pub(crate) fn of(name: &str, nodes: usize, flags: &[&str]) -> Self {
+        let mut cluster = Self::found(name, flags);
+        cluster.flags = flags.iter().map(ToString::to_string).collect();
+        for _ in 1..nodes {
+            cluster.join();
+        }
+        cluster
+    }
+
     /// Creates a cluster in this directory, with extra environment variables for the nodes.
     pub(crate) fn found_in(place: PathBuf, flags: &[&str], environment: Environment) -> Self {
         let data = place.join("n1");

@@ -14,12 +14,7 @@ const FLAGS: [&str; 4] = ["--checkpoint-bytes", "1mb", "--quorum-wait", "2"];
 const ROWS: usize = 12;
 
 fn cluster(name: &str, nodes: usize) -> Cluster {
-    let mut cluster = Cluster::found(name, &FLAGS);
-    cluster.flags = FLAGS.map(str::to_owned).into();
-    for _ in 1..nodes {
-        cluster.join();
-    }
-    cluster
+    Cluster::of(name, nodes, &FLAGS)
 }
 
 fn succeeds(cluster: &Cluster, at: usize, words: &[&str]) -> bool {

@@ -13,12 +13,7 @@ use crate::process::{binary, finished, wait_until};
 const FLAGS: [&str; 3] = ["--lab", "--quorum-wait", "2"];
 
 fn cluster(name: &str, nodes: usize) -> Cluster {
-    let mut cluster = Cluster::found(name, &FLAGS);
-    cluster.flags = FLAGS.map(str::to_owned).into();
-    for _ in 1..nodes {
-        cluster.join();
-    }
-    cluster
+    Cluster::of(name, nodes, &FLAGS)
 }
 
 fn create(cluster: &Cluster, table: &str, options: &[&str]) {

@@ -1,4 +1,4 @@
-//! Reports damaged replicas, and tells the operator how to continue if they cannot be replaced.
+//! Reports damaged replicas, and explains how to continue if they cannot be replaced.
 //!
 //! A node with a damaged replica finds out which others are intact, and sends that report to all members every second.
 //! Each node can therefore explain why a group is unavailable.

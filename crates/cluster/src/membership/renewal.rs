@@ -287,7 +287,7 @@ impl Entering {
         Ok((directory, kept.map(KeptFiles::Renamed)))
     }
 
-    /// The cluster's hash seed, if one of the members at these addresses can tell it now.
+    /// The cluster's hash seed, if one of the members at these addresses replies now.
     pub(super) async fn fetch_hash_seed(&self, addresses: &[String]) -> Option<[u64; 4]> {
         for address in addresses {
             if matches!(self.ask_level(address).await, Ok((_, true)))
