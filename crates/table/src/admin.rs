@@ -7,7 +7,6 @@ mod allocator;
 mod alter;
 mod backup;
 mod default_copies;
-mod detached;
 mod jobs;
 mod lifecycle;
 mod migration;
@@ -80,6 +79,21 @@ impl Admin {
     /// A reference for a task that continues if its caller is dropped.
     fn shared(&self) -> Arc<Self> {
         self.own.upgrade().expect("an admin exists only in an `Arc`")
+    }
+
+    /// Runs a change in its own task, which continues if the caller is dropped.
+    ///
+    /// # Errors
+    /// Those of the change; `OutcomeUnknown` if the disk has stalled.
+    async fn detach<T, F>(&self, change: impl FnOnce(Arc<Self>) -> F) -> Result<T, TableError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, TableError>> + Send + 'static,
+    {
+        let task = tokio::spawn(change(self.shared()));
+        let joined =
+            async { task.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string()))) };
+        self.local.unless_disc_stalls(joined).await
     }
 
     fn connected_allocator(&self) -> Option<Arc<dyn GroupAllocator>> {

@@ -57,7 +57,7 @@ fn a_missing_log_segment_is_reported_as_missing() {
     let output = finished(binary_on(&data).args(["--resp", "127.0.0.1:0"]));
     let log = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{log}");
-    assert!(log.contains("data directory: the log is missing") && !log.contains("reads continue"), "{log}");
+    assert!(log.contains("log-0000000000000001.seg is missing") && !log.contains("reads continue"), "{log}");
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl Admin {
                 return self.create_eventual(schema).await.map(Some);
             }
             if *schema.placement() == Placement::Local || schema.belongs_to_main_group() {
-                self.unless_disc_stalls(self.create_here(schema)).await.map(Some)
+                self.local.unless_disc_stalls(self.create_here(schema)).await.map(Some)
             } else {
                 self.create_placed(schema).await
             }
@@ -179,6 +179,7 @@ impl Admin {
                 }
                 Some(_) if self.directory().is_lost(name) => Box::pin(self.reset_database(name)).await,
                 _ => self
+                    .local
                     .unless_disc_stalls(self.drop_here(name, annotation))
                     .await
                     .map_err(TableError::after_routing),

@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use mnemon_derive::ThreadSafe;
 use mnemon_store::{
-    CommitResult, Durability, Kind, Replica, SchemaChange, Sink, Store, StoreConfig, TableId, TableReplica,
+    CommitResult, Durability, Kind, Replica, SchemaChange, Sink, Store, StoreConfig, StoreError, TableId,
+    TableReplica,
 };
 
 use super::encoding::{database_index, definition};
@@ -214,6 +215,21 @@ impl LocalGroup {
     /// `DiscFull`, `Store`.
     pub(crate) async fn own_is_synced(&self) -> Result<(), TableError> {
         Ok(self.store().all_synced().await?)
+    }
+
+    /// Awaits a change that may be dropped at any point, and drops it if the disk has stalled.
+    pub(crate) async fn unless_disc_stalls<T>(
+        &self,
+        change: impl Future<Output = Result<T, TableError>>,
+    ) -> Result<T, TableError> {
+        tokio::select! {
+            biased;
+            result = change => result,
+            () = self.store().log_stalled() => {
+                let cause = "the disk has stalled; check the table once the disk has recovered";
+                Err(StoreError::OutcomeUnknown(cause.to_owned()).into())
+            }
+        }
     }
 
     /// Removes a table that was never defined, even if the log is full: recovery drops tables without a

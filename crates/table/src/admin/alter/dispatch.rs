@@ -26,7 +26,7 @@ impl Admin {
         here: Boxed<'_, ()>,
     ) -> Result<(), TableError> {
         if !self.is_altered_elsewhere(name) {
-            match self.unless_disc_stalls(here).await {
+            match self.local.unless_disc_stalls(here).await {
                 Err(TableError::NoCopy { .. }) => {}
                 done => return done,
             }
