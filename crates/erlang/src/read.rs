@@ -9,7 +9,6 @@ use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::answer::{self, ErrorReply};
-use crate::encoding;
 use crate::page::Page;
 use crate::search::{Equality, Search};
 
@@ -126,21 +125,8 @@ pub(crate) async fn lookup_all_in(
     Ok(objects)
 }
 
-/// A fingerprint of a read's result: the keys of the records and the commits that wrote them. It is the same
-/// on every node and does not depend on record order.
-pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
-    let mut sum = 0_u128;
-    let mut key = Vec::new();
-    for object in objects {
-        key.clear();
-        object.record().iter().take(1).for_each(|value| encoding::term(value, &mut key));
-        sum = sum.wrapping_add(xxh3_128_with_seed(&key, object.version()));
-    }
-    [&(objects.len() as u64).to_be_bytes()[..], &sum.to_be_bytes()].concat()
-}
-
-/// Like [`token`], but covers whole records. It also suits results that include the transaction's own writes,
-/// which no commit identifies yet.
+/// A fingerprint of a read's result: the records and the commits that wrote them. It is the same on every node and
+/// does not depend on record order.
 pub(crate) fn content_token(objects: &[Object]) -> Vec<u8> {
     let hashes =
         objects.iter().map(|object| xxh3_128_with_seed(object.record().as_bytes(), object.version()));

@@ -23,7 +23,7 @@ use crate::{application_nodes, locks, schema, snapshot, transaction};
 const TABLE_REQUESTS: &str = "read, read_many, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info, page, subscribe, events";
 /// The names of the requests that are not sent to a table, for error messages.
-const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
+const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, \
                                transaction_open, transaction_next, transaction_close, transaction_commit, transaction_begin, \
                                transaction_finish, transaction_groups, transaction_outcome, lock, renew_locks, unlock, system_info, \
                                application_nodes, put_application_node, snapshot_begin, continue, add_table_copy, \

@@ -132,7 +132,7 @@ async fn an_unknown_request_lists_the_supported_ones() {
         .run(
             "ok = Call(mnemon, {create_table, t}),
              [{error, {bad_request, _}} = Call(t, Request) || Request <- [x, {read}, {read, 1, 2}, [], 7, {1, 2}, {write}]],
-             [{error, {bad_request, _}} = Call(mnemon, Request) || Request <- [x, {transaction, x, y}, {create_table, t, x}, {create_table, 1}]],
+             [{error, {bad_request, _}} = Call(mnemon, Request) || Request <- [x, {transaction_commit, x}, {create_table, t, x}, {create_table, 1}]],
              {error, {no_table, _}} = Call(mnemon, {read, absent, 1}),
              {error, {already_exists, _}} = Call(mnemon, {create_table, t}),
              {error, {bad_schema, _}} = Call(mnemon, {create_table, u, [{colour, red}]}),

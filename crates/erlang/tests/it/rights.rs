@@ -50,10 +50,10 @@ async fn table_permissions_are_enforced() {
                                       {log, {update_counter, 1, 1}}, {secrets, {read, 1}}, {secrets, {write, {secrets, 1, 1}}},
                                       {mnemon, {delete_table, users}}, {mnemon, {create_table, new}},
                                       {mnemon, {add_table_index, users, val}}, {mnemon, {wait_for_tables, [secrets], 1}}]],
-             Transaction = fun(Reads, Writes) -> Call(mnemon, {transaction, Reads, Writes}) end,
-             {ok, _, Token} = Call(mnemon, {transaction_read, [], [], {users, {read, 1}}}),
+             Transaction = fun(Reads, Writes) -> Call(mnemon, {transaction_commit, Reads ++ Writes}) end,
+             {ok, _, Token} = Call(mnemon, {transaction_open, <<1>>, [], {users, {read, 1}}}),
              {ok, [ok]} = Transaction([{users, {read, 1}, Token}], [{log, {delete, 1}}]),
-             {error, {no_permission, _}} = Call(mnemon, {transaction_read, [], [], {log, {read, 1}}}),
+             {error, {no_permission, _}} = Call(mnemon, {transaction_open, <<1>>, [], {log, {read, 1}}}),
              {error, {no_permission, _}} = Transaction([{log, {read, 1}, Token}], []),
              {error, {no_permission, _}} = Transaction([], [{users, {delete, 1}}]),
              {error, {no_permission, _}} = Transaction([], [{log, {update_counter, 1, 1}}])",
@@ -69,7 +69,7 @@ async fn without_memory_records_are_deleted_and_not_written() {
         .run(
             "[{error, {no_memory, _}} = Call(own, Request)
               || Request <- [{write, {own, 2, 2}}, {insert_new, {own, 2, 2}}, {update_counter, 2, 1}]],
-             {error, {no_memory, _}} = Call(mnemon, {transaction, [], [{own, {delete, 3}}, {own, {write, {own, 2, 2}}}]}),
+             {error, {no_memory, _}} = Call(mnemon, {transaction_commit, [{own, {delete, 3}}, {own, {write, {own, 2, 2}}}]}),
              {ok, [1]} = Call(own, all_keys),
              ok = Call(own, {delete, 1})",
         )

@@ -56,7 +56,7 @@ check(Call, Ets, [{Head, _, _} | _] = Spec) ->
             _ -> {{exact_select, Spec}, All, length(All)}
         end,
     Found =
-        case Call(mnemon, pick([erlang:insert_element(2, Request, t), {transaction_read, [], [], {t, Request}}])) of
+        case Call(mnemon, pick([erlang:insert_element(2, Request, t), {transaction_open, <<"id">>, [], {t, Request}}])) of
             {error, Why} -> error({Request, Why});
             Reply -> element(2, Reply)
         end,

@@ -9,8 +9,8 @@ async fn a_transaction_is_applied_if_what_it_has_read_still_holds() {
         .run(
             "ok = Call(mnemon, {create_table, t, [{attributes, [k, v]}, {index, [v]}]}),
              [ok = Call(t, {write, {t, K, 0}}) || K <- [a, b]],
-             Read = fun(Reads, Writes, Request) -> Call(mnemon, {transaction_read, Reads, Writes, {t, Request}}) end,
-             Commit = fun(Reads, Writes) -> Call(mnemon, {transaction, Reads, Writes}) end,
+             Read = fun(Reads, Writes, Request) -> Call(mnemon, {transaction_open, <<1>>, Reads ++ Writes, {t, Request}}) end,
+             Commit = fun(Reads, Writes) -> Call(mnemon, {transaction_commit, Reads ++ Writes}) end,
              Requests = [{read, a}, {read, absent}, {match_object, {t, '_', 0}}, {index_read, v, 0}, all_keys,
                          {select, [{{t, '$1', '$2'}, [{'<', '$2', 5}], ['$1']}]}],
              Reads = [begin {ok, _, Token} = Read([], [], Request), {t, Request, Token} end || Request <- Requests],
@@ -33,14 +33,14 @@ async fn a_transaction_sees_its_own_writes_and_nobody_else_does() {
         .run(
             "ok = Call(mnemon, {create_table, t}), ok = Call(t, {write, {t, a, 1}}),
              Writes = [{t, {write, {t, b, 2}}}, {t, {delete, a}}],
-             {ok, [{t, b, 2}], Token} = Call(mnemon, {transaction_read, [], Writes, {t, {match_object, {t, '_', '_'}}}}),
+             {ok, [{t, b, 2}], Token} = Call(mnemon, {transaction_open, <<1>>, Writes, {t, {match_object, {t, '_', '_'}}}}),
              {ok, [{t, a, 1}]} = Call(t, {match_object, {t, '_', '_'}}),
-             {ok, [ok, ok]} = Call(mnemon, {transaction, [{t, {match_object, {t, '_', '_'}}, Token}], Writes}),
+             {ok, [ok, ok]} = Call(mnemon, {transaction_commit, Writes ++ [{t, {match_object, {t, '_', '_'}}, Token}]}),
              {ok, [{t, b, 2}]} = Call(t, {match_object, {t, '_', '_'}}),
              %% All or nothing.
-             {error, {bad_record, _}} = Call(mnemon, {transaction, [], [{t, {delete, b}}, {t, {write, {t, 1}}}]}),
+             {error, {bad_record, _}} = Call(mnemon, {transaction_commit, [{t, {delete, b}}, {t, {write, {t, 1}}}]}),
              {ok, [{t, b, 2}]} = Call(t, {read, b}),
-             {error, {bad_request, _}} = Call(mnemon, {transaction, [], [{t, {read, b}}]})",
+             {error, {bad_request, _}} = Call(mnemon, {transaction_commit, [{t, {read, b}}]})",
         )
         .await;
 }
