@@ -19,16 +19,15 @@ pub struct NodeReport {
     pub name: String,
     /// The version that it runs.
     pub version: String,
-    /// The members that it cannot reach; absent if its version does not report them.
-    pub unreachable: Option<Vec<String>>,
+    /// The members that it cannot reach.
+    pub unreachable: Vec<String>,
     /// Why it is not ready. Absent if it is ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
     /// The long-running table changes on this node.
     pub changes: Vec<Change>,
-    /// Its whole status. Absent in older versions.
-    #[serde(default)]
-    pub status: Option<Status>,
+    /// Its whole status.
+    pub status: Status,
 }
 
 /// `GET /api/v1/cluster/tables?limit=N&after=NAME`

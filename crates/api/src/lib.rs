@@ -60,12 +60,10 @@ pub struct Status {
     pub failures: Vec<String>,
     /// Seconds since the node started.
     pub uptime_s: u64,
-    /// The uptime in milliseconds. Absent in older versions.
-    #[serde(default)]
-    pub uptime_ms: Option<u64>,
-    /// The cluster members that this node cannot reach. Absent in older versions.
-    #[serde(default)]
-    pub unreachable: Option<Vec<String>>,
+    /// The uptime in milliseconds.
+    pub uptime_ms: u64,
+    /// The cluster members that this node cannot reach.
+    pub unreachable: Vec<String>,
     /// The unreachable members whose messages still arrive.
     #[serde(default)]
     pub heard: Vec<String>,
@@ -274,7 +272,7 @@ pub struct Failure {
 pub struct Nodes {
     /// The members of the cluster, oldest first. Empty if the node is not in a cluster.
     pub nodes: Vec<Node>,
-    /// The format level of the cluster. Older versions do not report it.
+    /// The format level of the cluster. Absent if the node is not in a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_level: Option<u16>,
 }
@@ -377,8 +375,7 @@ pub struct Placement {
 pub struct Group {
     /// Their names.
     pub tables: Vec<String>,
-    /// The names in `tables` that belong to partitions. Older versions do not report it.
-    #[serde(default)]
+    /// The names in `tables` that belong to partitions.
     pub partitions: std::collections::BTreeSet<String>,
     /// The nodes that should hold copies, except for `learners`.
     pub nodes: Vec<String>,
@@ -391,11 +388,9 @@ pub struct Group {
     /// The nodes in `nodes` that are reachable.
     pub up: Vec<String>,
     /// The reachable nodes that have not confirmed a current replica, for example because they are still
-    /// receiving the rows. Older versions do not report it.
-    #[serde(default)]
+    /// receiving the rows.
     pub catching_up: Vec<String>,
-    /// How many of `nodes` must be up to guarantee that the tables are available. Older versions do not report it.
-    #[serde(default)]
+    /// How many of `nodes` must be up to guarantee that the tables are available.
     pub needed: usize,
     /// The partitions in `tables` that are waiting to be moved, each with its destination nodes.
     #[serde(default)]

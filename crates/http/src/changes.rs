@@ -40,8 +40,7 @@ pub(crate) async fn cancel(
     let cancelling = tokio::spawn(async move {
         let (name, _) = peers::take_node(&query.unwrap_or_default())?;
         let name = name.unwrap_or_else(|| shared.node.name().to_owned());
-        let answer = peers::ask(shared.node, &name, request).await;
-        answer.map_err(|failure| peers::explain(&name, failure))
+        peers::ask(shared.node, &name, request).await
     });
     match tokio::time::timeout(shared.answer_within / 2, cancelling).await {
         Ok(Ok(answer)) => peers::respond(answer),

@@ -29,7 +29,7 @@ pub(crate) async fn report(State(shared): State<Shared>, Extension(caller): Exte
     let nodes = answers.map(|(name, status): (_, api::Status)| {
         let status = caller.rights(&*shared.node).limit_status(status);
         let api::Status { version, unreachable, failures, changes, .. } = status.clone();
-        api::NodeReport { name, version, unreachable, failures, changes, status: Some(status) }
+        api::NodeReport { name, version, unreachable, failures, changes, status }
     });
     json(StatusCode::OK, &api::ClusterReport { nodes: nodes.collect() })
 }

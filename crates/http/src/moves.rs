@@ -79,7 +79,7 @@ pub(crate) async fn remove_node(
                     tokio::time::sleep(REMOVAL_WITHIN).await;
                     return if peers::names(&*node).contains(&name) { Err(failure) } else { Ok(()) };
                 }
-                answer => return answer.map(drop).map_err(|failure| peers::explain(&name, failure)),
+                answer => return answer.map(drop),
             }
         }
     };

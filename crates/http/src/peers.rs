@@ -153,10 +153,6 @@ pub(crate) async fn ask_all(
             let answer = tokio::time::timeout(ANSWER_WITHIN, ask(node.clone(), &name, question)).await;
             let answer = match answer {
                 Ok(Ok(text)) => Ok(text),
-                // Older versions support fewer queries.
-                Ok(Err(failure)) if failure.code() == Some(ErrorCode::BadQuery) => {
-                    Err("the node's version does not support this request; upgrade the node".to_owned())
-                }
                 Ok(Err(failure)) => Err(failure.message),
                 Err(_) => Err(format!("the node did not reply within {} s", ANSWER_WITHIN.as_secs())),
             };
@@ -217,19 +213,8 @@ pub(crate) fn all_failed(missing: &[MissingNode]) -> Response {
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
     serde_json::from_str(text).map_err(|cause| Failure {
         error: "UNSUPPORTED".to_owned(),
-        message: format!("cannot decode a message from another node ({cause}); upgrade the older node"),
+        message: format!("cannot decode a message from another node ({cause})"),
     })
-}
-
-/// Rewords the failure of a node whose version does not know an action.
-pub(crate) fn explain(name: &str, failure: Failure) -> Failure {
-    if failure.code() != Some(ErrorCode::BadQuery) {
-        return failure;
-    }
-    let message = format!(
-        "node {name} runs an older version that cannot accept this request from another node; run `mnemon ctl` against it directly, or upgrade it"
-    );
-    Failure { error: "UNSUPPORTED".to_owned(), message }
 }
 
 #[cfg(test)]

@@ -112,8 +112,7 @@ fn describe(member: Node, asked: Option<&NodeReply>, passed_ms: u64) -> NodeToRe
         Ok(status) => NodeToRestart {
             version: Some(status.version),
             uptime_s: Some(status.uptime_s),
-            // Older versions report their uptime only in whole seconds, so round it up.
-            is_restarted: status.uptime_ms.unwrap_or((status.uptime_s + 1).saturating_mul(1_000)) < passed_ms,
+            is_restarted: status.uptime_ms < passed_ms,
             problem: (!status.ready).then(|| format!("it is not ready: {}", status.failures.join("; "))),
             ..of
         },

@@ -401,12 +401,12 @@ fn any_node_moves_copies_and_drains_nodes_and_the_audit_has_the_results() {
         three_nodes("console-moves", &["T.CREATE far COPIES n2", r#"T.WRITE far {"key":1,"val":1}"#]);
     let node = cluster.node(0);
     for (path, body, what, result) in [
-        ("nodes/n9/drain", "{}", "remove n9", "NONODE"),
-        ("nodes/n2/drain", "{}", "remove n2", "LASTCOPY"),
+        ("nodes/n9/remove", "{}", "remove n9", "NONODE"),
+        ("nodes/n2/remove", "{}", "remove n2", "LASTCOPY"),
         ("tables/far/cancel-change?node=n2", "{}", "cancel the change of far", "NOCHANGE"),
         ("tables/far/copies", r#"{"from":"n2","to":"n3"}"#, "move the copy of far from n2 to n3", "ok"),
         ("tables/far/copies", r#"{"to":"n1"}"#, "add a copy of far on n1", "ok"),
-        ("nodes/n2/drain", "{}", "remove n2", "ok"),
+        ("nodes/n2/remove", "{}", "remove n2", "ok"),
     ] {
         let answer = api(node, "POST", path, body);
         assert!(answer["ended"].is_boolean() || answer["error"] == result, "{what}: {answer}");
@@ -425,7 +425,7 @@ fn a_node_is_not_drained_if_no_majority_would_be_up_without_it() {
     let mut cluster = three_nodes("console-drain-quorum", &["T.CREATE all COPIES all"]);
     cluster.kill(2);
     wait_until(|| list(cluster.node(1), "nodes", "nodes")[2]["state"] != "up");
-    let refused = api(cluster.node(0), "POST", "nodes/n2/drain", "{}");
+    let refused = api(cluster.node(0), "POST", "nodes/n2/remove", "{}");
     assert!(refused["message"].as_str().is_some_and(|text| text.contains("First start n3")), "{refused}");
     wait_until(|| ask::<()>(&mut cluster.client(0), &["T.WRITE", "all", "[1,1]"]).is_ok());
 }

@@ -108,7 +108,6 @@ impl ClusterStatus {
     pub async fn send_alarms(&self, node: u128, update: String) -> bool {
         let request = encode(&Request::Alarms(update));
         let reply = self.peers.links().call_on(NodeId(node), Class::Bulk, request, SHARE_TIMEOUT).await;
-        // A node with an older version refuses every alarm update, so a refusal is not retried.
         reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_))))
     }
 }

@@ -56,7 +56,7 @@ impl Network for ProcessNetwork {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Ran(reply)) => Ok(reply),
                     Some(Reply::Later(cause)) => Err(Error::NoConnection { node: name, cause }),
-                    // The node runs an older version. The caller reports the empty reply as malformed.
+                    // The caller reports the empty reply as malformed.
                     _ => Ok(Vec::new()),
                 },
                 Err(cause) => Err(failure(name, within, &cause)),

@@ -81,8 +81,7 @@ impl AuditLog {
 async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -> bool {
     let sending = peers::ask(node.clone(), to, format!("audit?{}", to_json_line(&entries)));
     let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
-    // A node that runs an older version always rejects the entries, so retry only if the node was
-    // unreachable.
+    // A node that has rejected the entries would reject them again.
     answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.code() == Some(ErrorCode::Unreachable)))
 }
 

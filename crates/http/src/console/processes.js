@@ -78,8 +78,7 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
       throw failed;
     });
     const [top, tree, about, { crashes }] = await Promise.all([watch(`processes?limit=12&sort=${sort}&${of}`), watch(`tree?limit=50&${of}`), one,
-      // An older node has no crash reports.
-      watch(`crashes?${of}`).catch(() => ({ crashes: [] }))]);
+      watch(`crashes?${of}`)]);
     const closed = new Set([...place.querySelectorAll("details:not([open])")].map((branch) => branch.dataset.pid));
     const choice = nodes.length > 1 && el("nav", { "aria-label": "Nodes" }, nodes.map(({ name, is_this: isThis }) =>
       el("a", { href: `#/processes/${encodeURIComponent(name)}`, "aria-current": (node ? name === node : isThis) && "page" }, name)));

@@ -1,7 +1,7 @@
 // @ts-check
 // The latency, errors, hit rate and CPU wait of the nodes, from their metric histories.
 
-import { Refused, ask } from "./page.js";
+import { ask } from "./page.js";
 
 /** The nodes take a sample this often while their history is read. */
 const SAMPLE_MS = 5000;
@@ -9,9 +9,7 @@ const SAMPLE_MS = 5000;
 const WINDOW_MS = 3 * SAMPLE_MS;
 /** How long the first drawing of a page waits for the nodes. */
 const FIRST_WAIT_MS = 1000;
-const SERIES = ["commands", "latency_p99", "hit_rate"];
-/** The series that older nodes lack. */
-const NEWER_SERIES = ["errors", "cpu_wait"];
+const SERIES = ["commands", "latency_p99", "hit_rate", "errors", "cpu_wait"];
 
 /**
  * @typedef {{commands?: ?number, latency_p99?: ?number, hit_rate?: ?number, errors?: ?number, cpu_wait?: ?number}} Signals
@@ -28,12 +26,8 @@ const known = (values) => values.filter((value) => value != null);
  * @returns {Promise<Signals>}
  */
 async function read(node) {
-  /** @type {(names: string[]) => Promise<{series: {name: string, values: (?number)[]}[]}>} */
-  const query = (names) => ask(`metrics/history?node=${encodeURIComponent(node)}&from=-${WINDOW_MS}&series=${names.join("&series=")}`);
-  const { series } = await query([...SERIES, ...NEWER_SERIES]).catch((failed) => {
-    if (failed instanceof Refused && failed.word === "NOSERIES") return query(SERIES);
-    throw failed;
-  });
+  /** @type {{series: {name: string, values: (?number)[]}[]}} */
+  const { series } = await ask(`metrics/history?node=${encodeURIComponent(node)}&from=-${WINDOW_MS}&series=${SERIES.join("&series=")}`);
   return Object.fromEntries(series.map(({ name, values }) => {
     const samples = known(values);
     return [name, name === "cpu_wait" && samples.length ? sum(samples) / samples.length : values.at(-1)];

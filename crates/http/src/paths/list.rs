@@ -230,9 +230,6 @@ fn cluster_routes() -> Vec<Entry> {
             .with_summary("Removes a running node: it moves its copies to other nodes, leaves the cluster and stops.")
             .request_body::<api::Leave>()
             .answers::<api::ActionState>(),
-        act("/api/v1/nodes/{name}/drain", Admin, "", moves::remove_node)
-            .with_summary("A deprecated name of `remove`.")
-            .answers::<api::ActionState>(),
         show("/api/v1/cluster", Viewer, cluster::report)
             .with_summary("For each reachable node: its version, its table changes and the nodes that it cannot reach.")
             .answers::<api::ClusterReport>(),

@@ -54,7 +54,6 @@ const EXPECTED: &str = "
     GET /api/v1/nodes viewer
     POST /api/v1/nodes/{name}/forget admin
     POST /api/v1/nodes/{name}/remove admin
-    POST /api/v1/nodes/{name}/drain admin
     GET /api/v1/cluster viewer
     POST /api/v1/default-copies admin
     POST /api/v1/leave admin
