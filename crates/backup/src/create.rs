@@ -202,7 +202,7 @@ fn new_meta(node: &str, tables: Vec<String>) -> BackupMeta {
 pub struct Source<'a> {
     /// The tables.
     pub catalog: &'a Catalog,
-    /// The snapshot, opened by [`Catalog::moment`].
+    /// The snapshot, opened by `Admin::moment`.
     pub moment: &'a CatalogSnapshot,
     /// The node's name.
     pub node: &'a str,

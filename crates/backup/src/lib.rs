@@ -39,7 +39,6 @@ mod listing;
 mod names;
 #[cfg_attr(not(feature = "s3"), path = "no_offsite.rs")]
 mod offsite;
-mod old_names;
 mod peers;
 mod pending;
 mod reader;
@@ -64,7 +63,6 @@ pub use key::BackupKey;
 pub use listing::BackupInfo;
 pub use names::{SCHEDULED, moment_text};
 pub use offsite::Offsite;
-pub use old_names::*;
 pub use pending::{PENDING_FILE, PendingRestore};
 pub use reader::{BackupReader, Part, RowBlock, Summary};
 pub use restore::{Mode, PlannedTable, Renaming, RestorePlan, Restored, RestoredTable, restore};

@@ -70,58 +70,6 @@ pub(crate) fn filter(level: Option<&str>) -> Result<EnvFilter, CliError> {
     };
     EnvFilter::builder()
         .with_default_directive(LevelFilter::INFO.into())
-        .parse(with_aliases(&wanted))
+        .parse(wanted)
         .map_err(|cause| refused(from, cause.to_string()))
-}
-
-/// The folders of `mnemon_cluster` that have the modules of the former `mnemon_cluster::member`.
-const CLUSTER_FOLDERS: [&str; 8] = [
-    "",
-    "::health",
-    "::membership",
-    "::network",
-    "::placement",
-    "::replicas",
-    "::replicas::recovery",
-    "::services",
-];
-
-/// Makes directives for `mnemon_node::cluster` and `mnemon_cluster::member`, the deprecated names of the cluster's
-/// modules, apply to those modules. This includes directives for all of `mnemon_node`.
-fn with_aliases(directives: &str) -> String {
-    let alias = |directive: &str| {
-        let deprecated = ["mnemon_node::cluster", "mnemon_cluster::member", "mnemon_node"];
-        let (name, rest) = deprecated.iter().find_map(|name| Some((*name, directive.strip_prefix(name)?)))?;
-        match rest.chars().next() {
-            None | Some('=' | '[') => Some(format!("mnemon_cluster{rest},")),
-            Some(':') if name != "mnemon_node" => {
-                Some(CLUSTER_FOLDERS.map(|folder| format!("mnemon_cluster{folder}{rest},")).concat())
-            }
-            _ => None,
-        }
-    };
-    // The last directive for a module takes precedence.
-    directives.split(',').filter_map(alias).collect::<String>() + directives
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deprecated_module_names_still_select_the_cluster_log() {
-        let is_enabled = |setting| {
-            let log = tracing_subscriber::fmt().with_env_filter(filter(Some(setting)).unwrap()).finish();
-            let check =
-                || tracing::enabled!(target: "mnemon_cluster::replicas::groups", tracing::Level::DEBUG);
-            tracing::subscriber::with_default(log, check)
-        };
-        assert!(is_enabled("info,mnemon_node=debug"));
-        assert!(is_enabled("info,mnemon_cluster::member=debug"));
-        assert!(is_enabled("info,mnemon_cluster::member::groups=debug"));
-        assert!(!is_enabled("info,mnemon_cluster::membership=debug"));
-        assert!(is_enabled("info,mnemon_node::cluster::groups=debug"));
-        assert!(!is_enabled("info,mnemon_node::disc=debug"));
-        assert!(!is_enabled("mnemon_cluster=warn,mnemon_node=debug"));
-    }
 }

@@ -80,7 +80,7 @@ impl<T> Table<T> {
     /// Starts a query for all records.
     #[doc(alias = "query")]
     #[doc(alias = "select")]
-    #[doc(alias("filter", "where", "index_read", "match_object", "fold", "iter", "scan", "stream"))]
+    #[doc(alias("filter", "where", "iter", "scan", "stream"))]
     pub fn find(&self) -> Find<T> {
         Find { table: self.clone(), filter: None, options: Options::default() }
     }

@@ -22,7 +22,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use mnemon_distribution::Cluster;
 use mnemon_otp::System;
-use mnemon_table::schema::{AccessMode, Placement, Schema};
+use mnemon_table::schema::{AccessMode, Placement};
 use mnemon_table::{Bound, Catalog, TableChange, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,8 +32,8 @@ use tokio::sync::{Mutex, oneshot, watch};
 use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::fields_of;
-use crate::layout::{fits, with_fields};
-use crate::table::{Table, TableBuilder, collated, create};
+use crate::layout::fits;
+use crate::table::{Table, TableBuilder};
 use crate::{Durability, Storage, spans};
 use servers::Addresses;
 
@@ -234,22 +234,6 @@ impl Node {
         name: impl Into<String>,
     ) -> TableBuilder<T> {
         self.create_table(name).or_open()
-    }
-
-    /// Creates a table of `T`s from an existing schema.
-    ///
-    /// # Errors
-    /// [`Error::TableExists`]; [`Error::BadSchema`] if the number of fields in `T` differs from the number of
-    /// attributes.
-    #[doc(hidden)]
-    pub async fn create_table_with<T>(&self, schema: Schema) -> Result<Table<T>, Error>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        fits::<T>(&schema)?;
-        let (catalog, fields) = (&self.0.catalog, fields_of::<T>(&[]));
-        let schema = collated::<T>(catalog, with_fields::<T>(schema)?, &fields).await?;
-        Table::created(catalog, create(catalog, schema).await?, fields)
     }
 
     /// Opens an existing table as a table of `T`s. Fields are matched to attributes by name.

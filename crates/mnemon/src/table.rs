@@ -24,7 +24,7 @@ mod writes;
 pub use builder::TableBuilder;
 pub use differences::{Difference, OnDifference, Setting};
 pub use fetch::Load;
-pub(crate) use opening::{collated, create};
+pub(crate) use opening::collated;
 pub use query::Snapshot;
 pub(crate) use rebuild::check_unique_values;
 pub use subscription::{Event, Subscription};

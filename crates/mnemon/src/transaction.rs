@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_table::query::{Pattern, Query};
+use mnemon_table::query::Query;
 use mnemon_table::schema::{Consistency, Kind};
 use mnemon_table::{Object, Prepared, TableError as Error};
 use mnemon_term::Term;
@@ -263,36 +263,6 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
     {
         self.search(table, Search::range(table, keys.into_key_range())?).await
-    }
-
-    /// The records whose indexed attribute equals a value.
-    ///
-    /// # Errors
-    /// [`Error::NoIndex`].
-    #[doc(hidden)]
-    pub async fn index_read<T, V>(
-        &self,
-        table: &Table<T>,
-        attribute: &str,
-        value: &V,
-    ) -> Result<Vec<T>, Error>
-    where
-        T: Serialize + DeserializeOwned,
-        V: Serialize + ?Sized,
-    {
-        self.search(table, Search::index(table, attribute, value)?).await
-    }
-
-    /// The records that match a pattern.
-    ///
-    /// # Errors
-    /// See [`Transaction`] for the errors common to all methods.
-    #[doc(hidden)]
-    pub async fn match_object<T>(&self, table: &Table<T>, pattern: &Pattern) -> Result<Vec<T>, Error>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        self.search(table, Search::pattern(table, pattern)?).await
     }
 
     /// Like [`Table::select`]. Prefer [`find`](Self::find).

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::derive_support::DeclaredField;
-use crate::{Error, Filter, Node, Table, TableBuilder, Term, Transaction, codec, keys};
+use crate::{Error, Node, Table, TableBuilder, Term, Transaction, codec, keys};
 
 /// A record type whose keys and conditions the compiler checks. Implement it with `#[derive(Record)]`.
 ///
@@ -114,15 +114,6 @@ impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
         let form = T::FIELDS.first().and_then(|field| field.form).filter(|_| self.keys().form.is_none());
         form.map(|_| Ok(keys::stored(codec::term(key)?, form))).transpose()
     }
-
-    /// Returns the records that match a filter. For a limit or the reverse order, use [`Filter::to_query`].
-    ///
-    /// # Errors
-    /// Same as [`select`](Self::select).
-    #[doc(hidden)]
-    pub async fn filter(&self, filter: Filter<T>) -> Result<Vec<T>, Error> {
-        self.select(&filter.to_query(self)?).await
-    }
 }
 
 impl Transaction {
@@ -154,17 +145,5 @@ impl Transaction {
             Some(key) => self.delete(table, &key).await,
             None => self.delete(table, key).await,
         }
-    }
-
-    /// Returns the records that match a filter.
-    ///
-    /// # Errors
-    /// Same as [`select`](Self::select).
-    #[doc(hidden)]
-    pub async fn filter<T>(&self, table: &Table<T>, filter: Filter<T>) -> Result<Vec<T>, Error>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        self.select(table, &filter.to_query(table)?).await
     }
 }

@@ -1,7 +1,6 @@
 //! The catalog, which owns the parts of a node's tables, and is the entry point for all other crates.
 
 mod cluster;
-mod compat;
 mod durability;
 mod loading;
 mod maintenance;

@@ -3,7 +3,6 @@
 //! Invariant: rows are reached only through a [`LocalTable`], and a remote or partitioned table has none.
 
 mod commits;
-mod compat;
 mod dirty;
 mod evictor;
 pub(crate) mod found;

@@ -71,12 +71,6 @@ impl NodeBuilder {
         Self(self.0.default_durability(durability))
     }
 
-    /// The former name of [`default_durability`](Self::default_durability).
-    #[deprecated = "use `default_durability`, which also applies to new tables"]
-    pub fn database_durability(self, durability: Durability) -> Self {
-        self.default_durability(durability)
-    }
-
     /// The source of the figures by which writes fail with [`OutOfMemory`](crate::Error::OutOfMemory). Default: the
     /// memory of the machine or cgroup. Pass [`SystemMemory`](crate::SystemMemory) with a function that makes your
     /// allocator return freed memory, or `|| None` to disable the limit.

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use mnemon_store::Kind;
-use mnemon_table::query::{Pattern, Query};
+use mnemon_table::query::Query;
 use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -143,28 +143,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as `range`.
     pub fn dirty_range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
         self.dirty_search(Search::range(self, keys.into_key_range())?)
-    }
-
-    /// See [`index_read`](Self::index_read).
-    ///
-    /// # Errors
-    /// Same as `index_read`.
-    #[doc(hidden)]
-    pub fn dirty_index_read<V: Serialize + ?Sized>(
-        &self,
-        attribute: &str,
-        value: &V,
-    ) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::index(self, attribute, value)?)
-    }
-
-    /// See [`match_object`](Self::match_object).
-    ///
-    /// # Errors
-    /// Same as `match_object`.
-    #[doc(hidden)]
-    pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::pattern(self, pattern)?)
     }
 
     /// See [`select`](Self::select).

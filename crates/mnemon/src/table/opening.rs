@@ -215,8 +215,8 @@ pub(super) fn with_collations_of(definition: &Schema, schema: &Schema, first: us
 /// Creates a table on the nodes selected by its placement.
 ///
 /// # Errors
-/// Same as [`Catalog::create`].
-pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
+/// Same as `Admin::create_anywhere`.
+pub(super) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
     match audited(catalog, "create", &name, catalog.admin().create_anywhere(schema)).await? {
         Some(table) => Ok(table),

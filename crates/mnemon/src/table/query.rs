@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::pin::pin;
 
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
-use mnemon_table::query::{Condition, Pattern, Query, Test};
+use futures_util::TryStreamExt as _;
+use mnemon_table::query::{Pattern, Query};
 use mnemon_table::{Object, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -63,7 +63,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// [`Error::NoIndex`].
-    #[doc(hidden)]
     pub async fn index_read<V: Serialize + ?Sized>(
         &self,
         attribute: &str,
@@ -91,7 +90,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// assert_eq!(edges.match_object(&loops).await?, [(3, 3)]);
     /// # Ok(()) }
     /// ```
-    #[doc(hidden)]
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
         self.search("match_object", Search::pattern(self, pattern)?).await
     }
@@ -155,20 +153,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         query.compared_by(&schema, |place| Some(layout.field_at(place)?.comparison_in(&schema, place)))
     }
 
-    /// Creates a condition on the named attribute, for use in a [`Query`].
-    ///
-    /// # Errors
-    /// [`Error::BadQuery`] for an unknown attribute.
-    #[doc(hidden)]
-    pub fn test(&self, attribute: &str, test: Test) -> Result<Condition, Error> {
-        let schema = self.table.schema();
-        let place = schema.place_of(attribute).ok_or_else(|| {
-            let known = schema.attribute_names().join(", ");
-            Error::BadQuery(format!("unknown attribute {attribute:?}; the attributes are {known}"))
-        })?;
-        Ok(Condition::named(place, test, attribute))
-    }
-
     /// Folds all records. O(n).
     ///
     /// # Errors
@@ -183,7 +167,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// assert_eq!(stock.fold(0, |sum, (_, pieces)| sum + pieces).await?, 42);
     /// # Ok(()) }
     /// ```
-    #[doc(hidden)]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
         let work = pin!(async move {
@@ -205,21 +188,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             skipping.end().map(|()| sum)
         });
         self.traced_from_start("fold", work).await
-    }
-
-    /// Returns all records as a stream, which holds only one page of them in memory. It reads a snapshot of each
-    /// partition in turn, and each snapshot lasts up to four hours. An unpartitioned `ordered_set` is in key order.
-    ///
-    /// A record that is not a `T` yields [`Error::Term`], and the stream continues. Any other error ends it, for
-    /// example if the table moves or is transformed.
-    #[doc(hidden)]
-    pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
-        let objects = match stale_key_order(self).filter(|_| self.table.schema().partitions().is_none()) {
-            None => streams::scan(self.table.clone(), Query::all()),
-            Some(order) => streams::in_key_order(self.table.clone(), order),
-        };
-        let table = self.clone();
-        objects.map(move |object| table.decode(&object?))
     }
 
     /// Returns all records and the commit clock at which they were read. O(n).

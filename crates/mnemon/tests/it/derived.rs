@@ -34,8 +34,9 @@ async fn conditions_follow_renamed_skipped_and_appended_fields() {
         ((3..100).map(|id| User::ID.eq(id)).fold(User::ID.eq(2), mnemon::Filter::or), &[2, 3]),
     ];
     for (filter, expected) in cases {
-        let mut found =
-            Vec::from_iter(users.filter(filter.clone()).await.unwrap().iter().map(|user| user.id));
+        let mut found = Vec::from_iter(
+            users.find().filter(filter.clone()).all().await.unwrap().iter().map(|user| user.id),
+        );
         found.sort_unstable();
         assert_eq!(found, expected, "{filter:?}");
     }

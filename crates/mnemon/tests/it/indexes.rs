@@ -102,8 +102,8 @@ async fn a_composite_index_returns_a_range_in_its_order_also_across_partitions()
         for id in 0..20 {
             seats.write(&seat(id, id)).await.unwrap();
         }
-        assert_eq!(seats.filter(filter()).await.unwrap(), [10, 7, 4, 1].map(|id| seat(id, id)));
-        assert_eq!(seats.filter(Seat::NUMBER.eq(-3)).await.unwrap(), [seat(3, 3)]);
+        assert_eq!(seats.find().filter(filter()).all().await.unwrap(), [10, 7, 4, 1].map(|id| seat(id, id)));
+        assert_eq!(seats.find().filter(Seat::NUMBER.eq(-3)).all().await.unwrap(), [seat(3, 3)]);
     }
     let plan = |filter: mnemon::Filter<Seat>| {
         local.untyped().local().unwrap().plan(&filter.to_query(&local).unwrap())

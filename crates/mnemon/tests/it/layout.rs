@@ -306,7 +306,8 @@ async fn a_record_that_cannot_be_read_does_not_hide_the_others() {
     let node = node().await;
     // The table was used without a Rust type first.
     let schema = node.create_table::<Payment>("payments").kind(Kind::OrderedSet).schema().unwrap();
-    let terms: Table<Vec<Term>> = node.create_table_with(schema).await.unwrap();
+    node.catalog().admin().create(schema).await.unwrap();
+    let terms: Table<Vec<Term>> = node.table("payments").unwrap();
     for id in 1..=3 {
         let cents = if id == 2 { Term::from("many") } else { Term::from(250) };
         terms.write(&vec![Term::from(id), Term::from("Ada"), Term::from("Bob"), cents]).await.unwrap();

@@ -40,7 +40,6 @@ mod rebuilds;
 mod record_options;
 mod records;
 mod released;
-mod released_catalog;
 mod remote;
 mod remote_commands;
 mod replica_storage;

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use futures_util::TryStreamExt as _;
-use mnemon::query::{Pattern, Query, Slot, Test};
+use mnemon::query::{Pattern, Slot};
 use mnemon::{Error, KeyRange, Kind, Node, Table};
 
 use crate::cluster::{cluster, stop};
@@ -110,7 +110,6 @@ async fn an_index_finds_by_value_whenever_it_was_added() {
     assert!(matches!(users.index_read("name", "name1").await, Err(Error::NoIndex { .. })));
     node.add_index("users", "name").await.unwrap();
     assert_eq!(users.index_read("name", "name1").await.unwrap().len(), 25);
-    assert_eq!(users.dirty_index_read("name", "name1").unwrap().len(), 25);
     let again = node.add_index("users", "name").await;
     assert!(matches!(again, Err(Error::IndexExists { .. } | Error::BadSchema(_))), "{again:?}");
     assert_eq!(users.index_read("name", "name1").await.unwrap().len(), 25);
@@ -131,18 +130,17 @@ async fn patterns_and_queries_find_the_same_records_dirty_or_not() {
     let pattern = Pattern::new(vec![Slot::Any, Slot::Is("odd".into()), Slot::Any]).unwrap();
     let query = users.query(r#"{"age": {">=": 10, "<": 20}, "name": "odd"}"#).unwrap().limit(3);
     assert_eq!(users.match_object(&pattern).await.unwrap().len(), 25);
-    assert_eq!(users.dirty_match_object(&pattern).unwrap().len(), 25);
     let found: Vec<u32> = users.select(&query).await.unwrap().iter().map(|user| user.id).collect();
     assert_eq!(found, [11, 13, 15]);
     assert_eq!(users.dirty_select(&query).unwrap().len(), 3);
-    let one = Query::new(users.test("id", Test::Eq(7.into())).unwrap()).unwrap();
-    assert_eq!(users.select(&one).await.unwrap(), [user(7, "odd", 7)]);
-    assert!(matches!(users.test("nick", Test::Exists(true)), Err(Error::BadQuery(_))));
     assert!(matches!(users.query(r#"{"nick": 1}"#), Err(Error::BadQuery(_))));
     let in_transaction = node
         .transaction(async |tx| {
             tx.delete(&users, &11).await?;
-            Ok::<_, Error>((tx.select(&users, &query).await?, tx.match_object(&users, &pattern).await?.len()))
+            Ok::<_, Error>((
+                tx.select(&users, &query).await?,
+                tx.select(&users, &users.query(r#"{"name": "odd"}"#)?).await?.len(),
+            ))
         })
         .await
         .unwrap();
@@ -177,7 +175,7 @@ async fn a_stream_returns_all_records_on_every_placement() {
         for record in &records {
             table.write(record).await.unwrap();
         }
-        let mut streamed: Vec<_> = tokio::spawn(table.stream().try_collect()).await.unwrap().unwrap();
+        let mut streamed: Vec<_> = tokio::spawn(table.find().stream().try_collect()).await.unwrap().unwrap();
         streamed.sort();
         assert!(streamed == records, "{}", table.name());
     }

@@ -143,7 +143,8 @@ async fn a_transaction_does_not_become_too_large_through_a_stale_index() {
     create_as_released(&node, offers(&node, "local")).await;
     let table = offers(&node, "local").await.unwrap();
     (0..260_000).for_each(|number| table.dirty_write(&offer(number)).unwrap());
-    let found = node.transaction(async |tx| tx.filter(&table, Offer::WAIT.lt(offer(1).wait)).await).await;
+    let found =
+        node.transaction(async |tx| tx.find(&table).filter(Offer::WAIT.lt(offer(1).wait)).all().await).await;
     assert_eq!(found.unwrap(), [offer(0)]);
 }
 
@@ -220,5 +221,5 @@ async fn a_pattern_matches_equal_decimals_before_and_after_a_rebuild() {
     let pattern = Pattern::new(vec![Slot::Var(1), Slot::Is("1.5".into()), Slot::Var(1)]).unwrap();
     assert_eq!(table.match_object(&pattern).await.unwrap(), [(1, price, 1)]);
     table.rebuild().await.unwrap();
-    assert_eq!(table.dirty_match_object(&pattern).unwrap(), [(1, price, 1)]);
+    assert_eq!(table.match_object(&pattern).await.unwrap(), [(1, price, 1)]);
 }

@@ -193,7 +193,7 @@ async fn a_type_must_fit_its_table() {
     let schema = node.create_table::<User>("users").index("age").schema().unwrap();
     assert_eq!(schema.attribute_names(), ["id", "name", "age"]);
     assert_eq!(schema.indexes(), [2]);
-    let users = node.create_table_with::<User>(schema).await.unwrap();
+    let users = node.create_table::<User>("users").index("age").await.unwrap();
     users.write(&user(1, "Ada", None)).await.unwrap();
     assert!(node.table::<User>("users").is_ok());
     assert!(node.table::<(u32, String, Option<u8>)>("users").is_ok(), "another type of as many fields");
@@ -273,7 +273,8 @@ async fn a_type_with_an_alias_names_its_attributes() {
     assert_eq!(people.read(&1).await.unwrap(), Some(Renamed { id: 1, name: "Ada".to_owned() }));
     let schema =
         Schema::builder("again").attribute("id", AttributeType::Int).attribute("name", AttributeType::Any);
-    assert!(node.create_table_with::<Renamed>(schema.build().unwrap()).await.is_ok());
+    node.catalog().admin().create(schema.build().unwrap()).await.unwrap();
+    assert!(node.table::<Renamed>("again").is_ok());
 }
 
 #[tokio::test]

@@ -32,12 +32,16 @@ async fn records_are_found_by_their_struct_keys_and_their_indexes() {
                 Invoice::GRACE.eq(invoice.grace),
                 Invoice::ORIGIN.eq(invoice.origin),
             ] {
-                assert_eq!(table.filter(filter).await.unwrap(), std::slice::from_ref(&invoice), "{name}");
+                assert_eq!(
+                    table.find().filter(filter).all().await.unwrap(),
+                    std::slice::from_ref(&invoice),
+                    "{name}"
+                );
             }
             // The key has kept its identity, so this write adds no record.
             table.write(&invoice).await.unwrap();
             assert_eq!(
-                table.filter(Invoice::METHOD.eq(invoice.method.clone())).await.unwrap().len(),
+                table.find().filter(Invoice::METHOD.eq(invoice.method.clone())).all().await.unwrap().len(),
                 2,
                 "{name}"
             );
@@ -71,7 +75,7 @@ async fn records_are_found_by_their_timestamps() {
             assert_eq!(table.get(&event.at).await.unwrap(), Some(event));
         }
         assert_eq!(table.find().order_by(Event::AT).all().await.unwrap(), events());
-        assert_eq!(table.filter(Event::TAGS.eq(Vec::new())).await.unwrap(), events()[1..2]);
+        assert_eq!(table.find().filter(Event::TAGS.eq(Vec::new())).all().await.unwrap(), events()[1..2]);
         table.rebuild().await.unwrap();
     }
     node.shutdown().await;
@@ -93,7 +97,7 @@ async fn collated_keys_and_indexes_keep_their_order() {
             let mut id = offer.id.clone();
             id.price.rescale(3);
             assert_eq!(table.get(&id).await.unwrap().as_ref(), Some(offer), "{name}");
-            let tagged = table.filter(Offer::TAGS.eq(&offer.tags)).await.unwrap();
+            let tagged = table.find().filter(Offer::TAGS.eq(&offer.tags)).all().await.unwrap();
             assert_eq!(tagged, std::slice::from_ref(offer), "{name}");
             // The key has kept its identity, so this write adds no record.
             table.write(offer).await.unwrap();

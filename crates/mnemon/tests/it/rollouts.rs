@@ -81,10 +81,9 @@ async fn a_migration_locks_the_old_release_out_of_every_search() {
     let cheap = || Old::TOTAL.lt(10);
     for error in [
         total.all().await.err(),
-        orders.filter(cheap()).await.err(),
         orders.find().filter(cheap()).all().await.err(),
         orders.find().filter(cheap()).stream().next().await.and_then(Result::err),
-        node.transaction(async |tx| tx.filter(&orders, cheap()).await).await.err(),
+        node.transaction(async |tx| tx.find(&orders).filter(cheap()).all().await).await.err(),
     ] {
         assert!(matches!(error, Some(Error::BadSchema(_))), "{error:?}");
     }

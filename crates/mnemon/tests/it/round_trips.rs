@@ -185,7 +185,7 @@ async fn the_forms_of_the_last_release_are_found_and_new_ones_suit_it() {
         [(Term::list([3, 1, 2].map(Term::from)), [1, 2, 3].into()), (Term::nil(), HashSet::new())]
     {
         table.untyped().write(Record::new(&[Term::from(1), stored]).unwrap().as_ref()).await.unwrap();
-        assert_eq!(table.filter(Group::MEMBERS.eq(&members)).await.unwrap().len(), 1);
+        assert_eq!(table.find().filter(Group::MEMBERS.eq(&members)).all().await.unwrap().len(), 1);
         assert!(table.delete_object(&Group { id: 1, members }).await.unwrap());
     }
     for size in [0, 9, 9, 9] {

@@ -42,7 +42,7 @@ async fn a_stored_query_tests_the_same_field_after_a_transformation() {
     let node = node().await;
     let old = files(&node, 2).await;
     let parsed = old.query(r#"{"owner": 7}"#).unwrap();
-    let other_owner = old.test("owner", Test::Ne(7.into())).unwrap();
+    let other_owner = Condition::named(old.schema().place_of("owner").unwrap(), Test::Ne(7.into()), "owner");
     let built = Query::new(Condition::Not(Box::new(other_owner))).unwrap();
     let new = drop_legacy(&node).await;
     let expected = [New { id: 0, owner: 7, editor: 8 }];

@@ -237,7 +237,7 @@ async fn every_typed_operation_works_inside_a_transaction() {
         tx.write(&users, &user(1, "Ada", 36)).await?;
         assert!(!tx.insert_new(&users, &user(1, "Eve", 1)).await?);
         assert!(tx.insert_new(&users, &user(2, "Bob", 36)).await?);
-        assert_eq!(tx.index_read(&users, "age", &36).await?.len(), 2);
+        assert_eq!(tx.select(&users, &users.query(r#"{"age": 36}"#)?).await?.len(), 2);
         assert_eq!(tx.range(&users, 2..).await?, [user(2, "Bob", 36)]);
         assert_eq!(tx.first::<u32>(&users).await?, Some(1));
         assert_eq!(tx.last::<u32>(&users).await?, Some(2));

@@ -41,7 +41,7 @@ async fn two_tables_and_a_search_share_one_transaction(near: &Node, far: &Node) 
     let (writer, runs) = (open(near, "accounts").await, Cell::new(0));
     let committed = far.transaction(async |tx| {
         tx.write(&accounts, &(2, 5)).await?;
-        let mut found = tx.index_read(&accounts, "val", &5).await?;
+        let mut found = tx.select(&accounts, &accounts.query(r#"{"val": 5}"#)?).await?;
         found.sort_unstable();
         if runs.replace(runs.get() + 1) == 0 {
             assert_eq!(found, [(1, 5), (2, 5)], "the search finds the transaction's own write");

@@ -96,7 +96,8 @@ pub(super) fn features() -> Vec<Feature> {
         }),
         feature("Transactions on one key", transaction),
         feature("Read-only transactions with a search", async |site, table| {
-            let found = site.node.transaction(async |tx| tx.index_read(table, "name", "Bob").await);
+            let found =
+                site.node.transaction(async |tx| tx.select(table, &table.query(r#"{"name": "Bob"}"#)?).await);
             same(found.await?, vec![row(2, "Bob", 20)])
         }),
         feature("Joins", async |_, table| same(table.join(table, Row::N, Row::N).all().await?.len(), 3)),
