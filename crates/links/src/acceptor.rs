@@ -124,13 +124,22 @@ fn admit(local: &Arc<Local>, own: NodeId, stream: TlsStream<Socket>, met: Handsh
     let queue = Arc::new(Queue::new(REPLY_BYTES));
     let worker = if let Purpose::Data(index) = purpose { local.workers.of(index.into()) } else { None };
     let endpoint = Incoming { local: local.clone(), handler, met, queue };
-    let serving = serve(stream, endpoint, earlier, worker.is_some());
+    let serving = serve(stream, endpoint, purpose, earlier, worker.is_some());
     incoming.insert((node, place), Task::spawn(worker.unwrap_or(&local.runtime), serving));
 }
 
-async fn serve(mut stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Task>, has_moved: bool) {
+async fn serve(
+    mut stream: TlsStream<Socket>,
+    endpoint: Incoming,
+    purpose: Purpose,
+    earlier: Option<Task>,
+    has_moved: bool,
+) {
     if let Some(earlier) = earlier {
         earlier.stop().await;
+    }
+    if purpose == Purpose::Consensus {
+        endpoint.local.notify_met(&endpoint.met.peer);
     }
     let node = endpoint.met.peer.node;
     if has_moved && let Err(cause) = adopt(stream.get_mut().0) {

@@ -246,7 +246,13 @@ mod tests {
     }
 
     fn met(node: u128) -> HandshakeResult {
-        let peer = Peer { node: NodeId(node), name: String::new(), address: ([127, 0, 0, 1], 1).into() };
+        let peer = Peer {
+            node: NodeId(node),
+            name: String::new(),
+            address: ([127, 0, 0, 1], 1).into(),
+            incarnation: 0,
+            level: 0,
+        };
         HandshakeResult { peer, cluster: None }
     }
 

@@ -21,6 +21,9 @@ pub trait Handler: Send + Sync + 'static {
     /// is gone.
     fn answer(&self, from: Peer, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 
+    /// Reports a new connection of [`Class::Consensus`] to or from a node, before it carries anything. Must not block.
+    fn met(&self, _peer: &Peer) {}
+
     /// Reports that messages to `node` may have been lost: either the last messages sent on a connection that
     /// closed, or messages queued while the node was unreachable for ten seconds. Must not block.
     fn lost(&self, node: NodeId);

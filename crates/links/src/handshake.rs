@@ -46,7 +46,7 @@ pub(crate) async fn dial(
     send(stream, &ours).await.map_err(broken)?;
     let theirs = receive(stream).await.map_err(broken)?;
     let other = Greeting::decode(&theirs).ok_or_else(|| protocol_error(address))?;
-    greeting.agree(&other, address)?;
+    let level = greeting.agree(&other, address)?;
     let binding = Binding { session: &session, dialler: &ours, acceptor: &theirs };
     let mut claim = Claim { introduction: introduce(local, Side::Dialler, &binding), purpose, sought: None };
     if let Some(expected) = expected.filter(|expected| *expected != other.node) {
@@ -68,7 +68,8 @@ pub(crate) async fn dial(
     }
     check_same_cluster(local.shared_state.cluster(), them.cluster, address)?;
     let address = stream.get_ref().0.get_ref().peer_addr().map_err(broken)?;
-    Ok(HandshakeResult { peer: Peer { node: other.node, name: them.name, address }, cluster: them.cluster })
+    let peer = Peer { node: other.node, name: them.name, address, incarnation: other.incarnation(), level };
+    Ok(HandshakeResult { peer, cluster: them.cluster })
 }
 
 /// Performs the handshake on an incoming connection.
@@ -90,7 +91,7 @@ pub(crate) async fn accept(
     let ours = greeting.encode();
     // Send our greeting before validating the peer's, so that the peer can detect a mismatch too.
     send(stream, &ours).await.map_err(broken)?;
-    greeting.agree(&other, address).map_err(named)?;
+    let level = greeting.agree(&other, address).map_err(named)?;
 
     let claim = receive(stream).await.map_err(broken)?;
     let claim: Claim = decode(&claim, address).map_err(named)?;
@@ -111,7 +112,8 @@ pub(crate) async fn accept(
         return Err(unnamed(ClusterError::Unreachable { address: address.clone(), cause }));
     }
     check_same_cluster(local.shared_state.cluster(), them.cluster, address).map_err(named)?;
-    let peer = Peer { node: other.node, name: them.name, address: from };
+    let peer =
+        Peer { node: other.node, name: them.name, address: from, incarnation: other.incarnation(), level };
     Ok((HandshakeResult { peer, cluster: them.cluster }, claim.purpose))
 }
 

@@ -81,6 +81,11 @@ pub(crate) enum Admission {
 }
 
 impl Greeting {
+    /// The prefix of the nonce, as a number.
+    pub(crate) fn incarnation(&self) -> u128 {
+        u128::from_be_bytes(std::array::from_fn::<_, RUN_BYTES, _>(|place| self.nonce[place]))
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
         bytes.extend(self.versions.0.to_be_bytes());

@@ -20,6 +20,10 @@ pub struct Peer {
     /// The remote address of the connection. For an inbound connection, this is not the peer's listen
     /// address.
     pub address: SocketAddr,
+    /// A random number that changes whenever the node restarts.
+    pub incarnation: u128,
+    /// The highest format level that both nodes accept.
+    pub level: u16,
 }
 
 impl fmt::Display for NodeId {

@@ -189,6 +189,9 @@ impl Link {
                 Ok((stream, met)) => {
                     away_since = None;
                     let began = Instant::now();
+                    if self.class == Class::Consensus {
+                        local.notify_met(&met.peer);
+                    }
                     self.is_up.store(true, Ordering::Relaxed);
                     self.is_awaited.store(false, Ordering::Relaxed);
                     local.link_log.reached(self.node, self.is_monitored(), &met.peer.name, &address);

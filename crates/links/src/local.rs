@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::former_peers::FormerPeers;
 use crate::handler::{Class, Handler};
 use crate::hello::RUN_BYTES;
-use crate::identity::NodeId;
+use crate::identity::{NodeId, Peer};
 use crate::link::Link;
 use crate::link_log::LinkLog;
 use crate::secret::Secret;
@@ -116,6 +116,11 @@ impl Local {
         *self.node.lock()
     }
 
+    /// Notifies the handler of a new connection.
+    pub(crate) fn notify_met(&self, peer: &Peer) {
+        self.call_handler(peer.node, |handler| handler.met(peer));
+    }
+
     /// Notifies the handler that messages to `node` may be lost.
     pub(crate) fn notify_lost(&self, node: NodeId) {
         self.call_handler(node, |handler| handler.lost(node));
@@ -132,7 +137,7 @@ impl Local {
         if let Some(handler) = handler
             && catch_unwind(AssertUnwindSafe(|| what(&*handler))).is_err()
         {
-            tracing::error!(%node, "panicked while handling the loss of a connection to another node");
+            tracing::error!(%node, "panicked while handling a change of the connection to another node");
         }
     }
 
