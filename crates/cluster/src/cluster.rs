@@ -34,7 +34,6 @@ use crate::network::workers::Workers;
 use crate::placement::allocator::ClusterTables;
 use crate::placement::balancing::REPLACE_AFTER;
 use crate::replicas::copies::{Copies, close_all};
-use crate::replicas::failover::hand_over;
 use crate::replicas::groups::GroupController;
 use crate::services::dispatcher::Dispatcher;
 use crate::services::names::ClusterNames;
@@ -106,7 +105,7 @@ fn new_controller(
         started: tokio::time::Instant::now(),
         services: Arc::new(Services::new(peers)),
         eventual: Arc::default(),
-        leavers: Arc::default(),
+        plain_leave: watch::Sender::new(None),
     }
 }
 
@@ -311,22 +310,7 @@ impl Cluster {
 
     /// Moves data that would be lost with this node to other nodes, and gives up its leaderships and votes.
     pub async fn hand_over(&self) {
-        if self.status.is_disposable && *self.status.state.borrow() == State::In {
-            self.status.leave_before_stopping().await;
-        }
-        if *self.status.state.borrow() == State::In {
-            self.status.controller.move_single_copy_partitions().await;
-            self.status.controller.outlast_last_copies().await;
-            self.status.controller.announce_stop().await;
-        }
-        for copy in self.status.copies.all() {
-            hand_over(&copy).await;
-        }
-        if *self.status.state.borrow() == State::In {
-            self.status.controller.give_up_votes().await;
-            self.status.controller.announce_closing().await;
-        }
-        self.status.controller.finish_forwarded().await;
+        self.status.drain_and_close().await;
     }
 
     /// Shuts down the cluster subsystem. The other members continue without this node.
@@ -335,13 +319,7 @@ impl Cluster {
         if self.status.controller.flush_eventual().await {
             self.status.controller.record_clean_stop().await;
         }
-        if self.status.controller.services.forwarded.is_closed() {
-            // A group may have lost its third voter while this node's clients were finishing.
-            if *self.status.state.borrow() == State::In {
-                self.status.controller.give_up_votes().await;
-            }
-            self.status.controller.announce_disconnection().await;
-        }
+        self.status.disconnect().await;
         self.tasks.stop().await;
         self.status.controller.eventual_stopped().await;
         let copies = self.status.copies.clone();

@@ -25,6 +25,7 @@ use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::network::node_state::Duty;
 use crate::network::peers::Peers;
 use crate::network::wire::Reply;
 use crate::replicas::groups::GroupController;
@@ -161,7 +162,7 @@ impl GroupController {
 
     /// Whether a node can confirm writes: it is reachable and not stopping.
     fn can_confirm(&self, node: NodeId) -> bool {
-        self.peers.can_reach(node) && !self.peers.stopping.has(node)
+        self.peers.may(node, Duty::Votes)
     }
 
     /// Waits until the other nodes, including any that have just started and not yet replied, have this
@@ -206,7 +207,7 @@ impl GroupController {
             drop(timeout(CONFIRM_TIMEOUT, hand_over_after_removal(&self.peers, replicas, &members)).await);
         }
         // A stopped node loads all rows at its next start, so only running nodes must have confirmed the writes.
-        let is_exempt = |node: NodeId| self.peers.stopping.has(node) || self.peers.is_going(node);
+        let is_exempt = |node: NodeId| self.peers.is_stopping(node) || self.peers.is_going(node);
         let is_confirmed = |((group, _), own): (&(u32, u64), &LocalPartition)| {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().all(|of| !lagging.contains(&of.id) || is_exempt(of.node))

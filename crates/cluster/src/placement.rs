@@ -4,7 +4,6 @@ pub(crate) mod allocator;
 pub(crate) mod balancing;
 pub(crate) mod default_copies;
 pub(crate) mod leaders;
-pub(crate) mod leavers;
 pub(crate) mod local_data;
 pub(crate) mod node_choice;
 mod quorum;

@@ -21,7 +21,7 @@ use crate::membership::registration::register;
 use crate::membership::rejoining::stop_when_founded_by_mistake;
 use crate::membership::renewal::record_members;
 use crate::membership::{State, announce, format_level};
-use crate::network::peers::Absence;
+use crate::network::peers::{Absence, Peers};
 use crate::placement::allocator::ClusterTables;
 use crate::placement::balancing::Balancer;
 use crate::placement::default_copies::apply_setting;
@@ -45,6 +45,7 @@ impl Tasks {
             check_identity(cluster.clone(), main, path.clone())
         });
         tasks.add("reachability", status, check_reachability);
+        tasks.add("node-states", &status.peers, Peers::exchange_states);
         tasks.add("removal", status, notice_removal);
         tasks.add_for_member("groups", status, move |controller, main| controller.keep(main, groups.clone()));
         tasks.add_for_member("retirement", status, GroupController::retire_unused);

@@ -16,8 +16,8 @@ use crate::machine::network::Network;
 use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::scripts::{
-    absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops, guarantees,
-    large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
+    abandoned_leaves, absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops,
+    guarantees, large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
     replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_requests, stalled_switch,
     turnover, two_copies, wrong_directories,
 };
@@ -51,6 +51,8 @@ pub enum Mode {
     CancelledJobs,
     /// Detached leaves that are cancelled, or interrupted by a crash. Needs four nodes.
     ResumedLeaves,
+    /// Leaves without a job whose caller gives up. Needs three nodes and no tables.
+    AbandonedLeaves,
     /// Moves of tables whose target is removed before it has the rows. Needs five nodes and no tables.
     LostTableTarget,
     /// The move of a RAM partition whose target stops before it has the rows. Needs three nodes and no tables.
@@ -180,6 +182,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::ResumedTableJobs => resumed_jobs::check_tables(cluster).await,
         Mode::CancelledJobs => resumed_jobs::check_cancellations(cluster).await,
         Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,
+        Mode::AbandonedLeaves => abandoned_leaves::check(cluster).await,
         Mode::LostTableTarget => lost_target::check_tables(cluster).await,
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
         Mode::LostReplies => lost_replies::check(cluster).await,

@@ -1,5 +1,6 @@
 //! Runs that a scenario's operations and faults cannot express. Each is a [`Mode`](crate::Mode).
 
+pub(crate) mod abandoned_leaves;
 pub(crate) mod absent_nodes;
 pub(crate) mod backup_pause;
 pub(crate) mod costs;

@@ -182,7 +182,7 @@ impl Health {
 
     async fn announce_damage(&self, main: &RaftReplica, report: DamageReport) {
         if main.status().borrow().level >= FormatLevel::DAMAGE_REPORTS {
-            self.controller.announce(&Request::Damaged(report), REPORT_EVERY).await;
+            self.peers.broadcast(&Request::Damaged(report), REPORT_EVERY).await;
         }
     }
 

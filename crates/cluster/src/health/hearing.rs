@@ -23,7 +23,7 @@ impl GroupController {
             return true;
         }
         let request = encode(&Request::Hears(nodes.into_iter().map(|node| node.0).collect()));
-        let members = peers.members.all().into_values().filter(|node| peers.can_reach(*node));
+        let members = peers.reachable_members().into_iter();
         let calls = Vec::from_iter(members.map(|node| links.call(node, request.clone(), REPLY_WITHIN)));
         join_all(calls).await.iter().flatten().any(|reply| matches!(decode(reply), Some(Reply::Heard(true))))
     }

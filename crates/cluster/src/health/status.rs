@@ -97,7 +97,7 @@ impl ClusterStatus {
             .to_owned(),
             is_heard: absent.contains_key(&of.number) && self.peers.links().hears(NodeId(of.node)),
             is_cut_inbound: self.peers.links().is_cut_inbound(NodeId(of.node)),
-            is_stalled: self.peers.stalled.has(NodeId(of.node)),
+            is_stalled: self.peers.is_stalled(NodeId(of.node)),
             role: match of.number {
                 number if status.leader == Some(number) => "leader",
                 number if status.voters.contains(&number) => "voter",

@@ -11,6 +11,7 @@ use mnemon_store::Group as _;
 use tokio::time::{Instant, sleep};
 
 use crate::health::status::ClusterStatus;
+use crate::network::node_state::Duty;
 
 /// The default time for which a disposable node may be absent.
 pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(15);
@@ -18,8 +19,8 @@ pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(15);
 const LEAVE_WITHIN: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whether removing a node may lose rows of a group. Below format level 16, a moving group names only its new nodes, so
-/// its rows may be on any other node until one of them is current.
+/// Whether removing a node may lose rows of a group. A stored move may name only its new nodes, so the rows may be
+/// on any other node until one of them is current.
 fn may_need(group: &Group, node: &str) -> bool {
     group.depends_on(node) || !group.up.is_empty() && group.up == group.catching_up
 }
@@ -54,9 +55,9 @@ impl ClusterStatus {
 
     /// Leaves the cluster if another node can continue it. A dead member delays this until it is removed, because
     /// the remaining nodes could otherwise lose their quorum.
-    pub(crate) async fn leave_before_stopping(&self) {
+    pub(super) async fn leave_before_stopping(&self) {
         let until = Instant::now() + LEAVE_WITHIN;
-        while let Err(failure) = self.announce_and_leave().await {
+        while let Err(failure) = self.plain_leave_round().await {
             let is_transient = matches!(
                 failure.code(),
                 Some(ErrorCode::Moving | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown)
@@ -70,14 +71,8 @@ impl ClusterStatus {
 
     /// Whether the cluster works, and has another node that is not about to stop.
     fn has_successor(&self) -> bool {
-        let peers = &self.peers;
-        let stays = |node: NodeId| {
-            node != peers.own()
-                && peers.can_reach(node)
-                && !self.controller.is_leaving(node)
-                && !peers.stopping.has(node)
-        };
-        self.failure().is_none() && self.members().iter().any(|member| stays(NodeId(member.node)))
+        let stays = |node| self.peers.may(node, Duty::Votes) && !self.controller.is_leaving(node);
+        self.failure().is_none() && self.peers.reachable_members().into_iter().any(stays)
     }
 }
 

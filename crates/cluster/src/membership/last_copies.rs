@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::stopping::has_majority;
 use crate::network::group_links::MAIN;
+use crate::network::node_state::Duty;
 use crate::replicas::groups::{CHECK_INTERVAL, GroupController};
 
 /// How long the node waits for another that is receiving the rows.
@@ -19,19 +20,16 @@ const RETURN_WITHIN: Duration = Duration::from_secs(10);
 
 impl GroupController {
     /// Waits until other nodes have the rows, or cannot be expected to get them.
-    pub(crate) async fn outlast_last_copies(&self) {
+    pub(super) async fn outlast_last_copies(&self) {
         let Some(main) = self.copies.get(MAIN).map(|copy| copy.member) else { return };
         let (peers, began, mut has_logged) = (&self.peers, Instant::now(), false);
         loop {
-            self.announce_stop().await;
             let is_awaited = |node: &NodeId| {
                 let limit = if peers.can_reach(*node) { TRANSFER_WITHIN } else { RETURN_WITHIN };
-                !peers.stopping.has(*node) && began.elapsed() < limit
+                !peers.is_stopping(*node) && began.elapsed() < limit
             };
             // Without a quorum, the whole cluster is probably stopping.
-            if !has_majority(&main, |node| {
-                node == peers.own() || peers.can_reach(node) && !peers.stopping.has(node)
-            }) {
+            if !has_majority(&main, |node| node == peers.own() || peers.may(node, Duty::Votes)) {
                 return;
             }
             let groups = main.groups().borrow().clone();
@@ -60,7 +58,7 @@ impl GroupController {
         let others = Vec::from_iter(
             placed.nodes.iter().map(|node| NodeId(*node)).filter(|node| *node != self.peers.own()),
         );
-        for node in others.iter().filter(|node| !self.peers.stopping.has(**node)) {
+        for node in others.iter().filter(|node| !self.peers.is_stopping(**node)) {
             let state = self.replica_state(*node, group).await;
             if state.is_some_and(|of| {
                 of.voters.contains(&of.member) && !placed.failover.is_held_against(of.member)

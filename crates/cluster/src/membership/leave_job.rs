@@ -10,19 +10,17 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::FusedFuture as _;
 use mnemon_api::{ErrorCode, Failure, Leave};
-use mnemon_control::{
-    AttemptId, FormatLevel, Job, JobChange, JobLog, JobReply, JobSpec, Jobs, Verdict, run_attempt,
-};
+use mnemon_control::{AttemptId, Job, JobChange, JobLog, JobReply, JobSpec, Jobs, Verdict, run_attempt};
 use mnemon_links::NodeId;
 use mnemon_store::{Replica as _, SchemaJob, StoreError};
 use mnemon_table::TableError;
 use tokio::time::sleep;
 
+use super::State;
 use super::leaving::{POLL_INTERVAL, not_committed, refused, unconfirmed_removal};
-use super::{State, format_level};
 use crate::health::status::ClusterStatus;
 use crate::network::group_links::MAIN;
-use crate::network::wire::Request;
+use crate::network::node_state::{Goal, Phase, Reason};
 use crate::replicas::groups::GroupController;
 
 /// Precedes the node's name in the job's `table`. No table has such a name.
@@ -43,7 +41,8 @@ fn has_leave_job(jobs: &Jobs, node: NodeId) -> bool {
 impl GroupController {
     /// Whether a node is leaving, with a job or without one.
     pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
-        self.leavers.leaving.has(node)
+        node == self.peers.own() && self.peers.states.is_leaving()
+            || self.peers.current_state(node).is_some_and(|state| state.phase.is_leaving())
             || self.copies.get(MAIN).is_some_and(|main| has_leave_job(&main.member.jobs().borrow(), node))
     }
 }
@@ -58,12 +57,6 @@ impl ClusterStatus {
         }
         self.check_may_leave(&main)?;
         self.check_no_local_rows(request)?;
-        format_level::require(&self.peers, &main, FormatLevel::RESUMED_JOBS).await.map_err(|cause| {
-            match cause {
-                TableError::NeedsUpgrade { .. } => refused("ERR", cause.to_string()),
-                _ => Failure::new(ErrorCode::NoQuorum, cause.to_string()),
-            }
-        })?;
         let name =
             self.name_of(own).ok_or_else(|| refused("ERR", "this node has already left its cluster"))?;
         let spec = JobSpec {
@@ -120,7 +113,7 @@ impl ClusterStatus {
     ) -> Verdict {
         sleep(Duration::from_secs(job.interruptions.into()).min(DELAY_MAX)).await;
         drop(self.state.clone().wait_for(|state| *state == State::In).await);
-        self.notify_members(&Request::LeaveStarted).await;
+        let _between_rounds = self.peers.states.hold(Reason::Phase(Phase::Draining(Goal::Leave)));
         let refusal = loop {
             let decide =
                 async { log.record(JobChange::Decide(attempt)).await.and_then(|()| progress.decide()) };

@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, Placed, RaftReplica, Status};
 use mnemon_store::{SchemaJob, StoreError};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{State, announce, changes};
 use crate::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
 use crate::health::status::ClusterStatus;
 use crate::network::group_links::MAIN;
+use crate::network::node_state::{Goal, Phase, Reason};
 use crate::network::peers::Peers;
+use crate::network::state_exchange::Hold;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::replicas::failover::hand_over;
 use crate::replicas::groups::GroupController;
@@ -26,6 +28,8 @@ use crate::replicas::losses::record_unconfirmed_writes;
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
 /// How long to wait for this node's tables to move before asking the operator to retry.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// A leave without a job is abandoned if its caller starts no further round in this time.
+const NEXT_ROUND_WITHIN: Duration = Duration::from_secs(30);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the main group must be leaderless before a node asks whether it is still a member.
@@ -125,34 +129,26 @@ impl ClusterStatus {
 
     /// Runs one round of a leave that lapses unless the caller repeats it. `leave_job.rs` needs no caller.
     pub async fn leave(&self, request: Leave) -> Result<(), Failure> {
-        let (leaving, own) = (&self.controller.leavers.leaving, self.peers.own());
         let round = async {
             self.check_may_leave(&*self.present()?)?;
             self.check_no_local_rows(request)?;
-            self.announce_and_leave().await
+            self.plain_leave_round().await
         };
         let Err(failure) = round.await else { return Ok(()) };
         // After a refusal, the balancer must not go on taking this node's partitions.
-        if !matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::OutcomeUnknown)) && leaving.has(own)
-        {
-            leaving.remove(own);
-            self.notify_members(&Request::Staying).await;
+        let is_refused = !matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::OutcomeUnknown));
+        if is_refused && self.controller.plain_leave.send_replace(None).is_some() {
+            self.peers.announce_state().await;
         }
         Err(failure)
     }
 
-    /// Like [`leave`](Self::leave), but the announcement stays in force after a refusal.
-    pub(super) async fn announce_and_leave(&self) -> Result<(), Failure> {
+    /// Runs a round without a job. If it fails, the node keeps draining for [`NEXT_ROUND_WITHIN`].
+    pub(super) async fn plain_leave_round(&self) -> Result<(), Failure> {
         self.check_may_leave(&*self.present()?)?;
-        self.controller.leavers.leaving.add(self.peers.own());
-        self.notify_members(&Request::Leaving).await;
+        let between_rounds = self.peers.states.hold(Reason::Phase(Phase::Draining(Goal::Leave)));
+        self.controller.plain_leave.send_replace(Some(between_rounds));
         self.leave_round(&SchemaJob::default(), Box::pin(async { Ok(()) })).await
-    }
-
-    pub(super) async fn notify_members(&self, request: &Request) {
-        let reachable = self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node));
-        let calls = reachable.map(|node| self.peers.links().call(node, encode(request), DRAIN_TIMEOUT));
-        join_all(Vec::from_iter(calls)).await;
     }
 
     /// Moves this node's tables, pauses and hands over its writes to eventual tables, awaits `decide`, and has the
@@ -165,9 +161,9 @@ impl ClusterStatus {
         let member = self.present()?;
         let own = member.membership().member;
         self.check_may_leave(&member)?;
-        self.move_partitions_away(progress).await.map_err(|moving| self.clock_refusal().unwrap_or(moving))?;
         // A table is either reserved before this point, and `move_replicas_away` waits for it, or it is refused.
-        let _removal = self.controller.leavers.own_removal.subscribe();
+        let _draining = self.peers.enter(Phase::Draining(Goal::Leave)).await;
+        self.move_partitions_away(progress).await.map_err(|moving| self.clock_refusal().unwrap_or(moving))?;
         progress.enter("moving replicas", 0);
         self.move_replicas_away(&member).await?;
         // A table may have been placed here in the meantime.
@@ -179,6 +175,7 @@ impl ClusterStatus {
         let handed_over =
             handed_over.map_err(|cause| self.clock_refusal().unwrap_or_else(|| not_ready(cause)))?;
         let (mut last, mut decide) = ("no other node can be reached".to_owned(), Some(decide));
+        let mut disconnecting = None;
         while Instant::now() < until {
             let now = member.status().borrow().clone();
             check_not_last(&now, own)?;
@@ -189,12 +186,13 @@ impl ClusterStatus {
             if let Some(decide) = decide.take() {
                 check_quorum_without(&member, &self.unresponsive_voters(&now, own).await)?;
                 decide.await.map_err(|cause| not_committed(&cause))?;
+                // The removal closes this node's connections.
+                disconnecting = Some(self.peers.enter(Phase::Disconnecting(Goal::Leave)).await);
             }
-            // The removal closes this node's connections, and the outcome of a request on them would be unknown.
-            self.controller.announce_disconnection().await;
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
                     handed_over.finish();
+                    disconnecting.into_iter().for_each(Hold::keep);
                     announce(&self.state_sender, State::Left);
                     return Ok(());
                 }
@@ -340,17 +338,30 @@ impl ClusterStatus {
 }
 
 impl GroupController {
-    /// Returns this node to the groups that an abandoned leave has left with too few replicas. Runs until the node
-    /// stops.
+    /// Undoes a leave that has failed, or whose caller is gone. Runs until the node stops.
     pub(crate) async fn reinstate_after_leave(self, main: Arc<RaftReplica>) {
+        tokio::join!(biased; self.end_abandoned_leave(), self.return_to_groups(&main));
+    }
+
+    async fn end_abandoned_leave(&self) {
+        let mut rounds = self.plain_leave.subscribe();
+        loop {
+            if timeout(NEXT_ROUND_WITHIN, rounds.changed()).await.is_err() {
+                self.plain_leave.send_replace(None);
+            }
+        }
+    }
+
+    /// Returns this node to the groups that its leave has left with too few replicas.
+    async fn return_to_groups(&self, main: &RaftReplica) {
         let (own, mut groups) = (self.peers.own(), main.groups());
         loop {
             if groups.wait_for(|groups| groups.values().any(|placed| placed.needs(own.0))).await.is_err() {
                 return;
             }
-            // The announcement of a running leave expires if this node is paused.
-            let is_leaving = self.is_leaving(own) || self.leavers.own_removal.receiver_count() > 0;
-            if !is_leaving && let Err(cause) = main.reinstate_node(own.0).await {
+            if !self.is_leaving(own)
+                && let Err(cause) = main.reinstate_node(own.0).await
+            {
                 tracing::debug!(%cause, "cannot add this node to groups with too few replicas; retrying");
             }
             sleep(CHECK_INTERVAL).await;

@@ -1,22 +1,28 @@
 //! Graceful shutdown, so that a rolling restart empties no cache and fails no request.
 //!
-//! The node hands over its single-copy RAM partitions, and receives a share again after it restarts. It asks
-//! the other nodes to forward requests elsewhere, and completes those it has already received.
+//! A departure passes through the [phases](Phase) in order, and begins the work of each once the reachable members
+//! have acknowledged it. A disposable node first passes through them to leave (`leaving.rs`).
+//!
+//! 1. `Draining`: the node hands over its single-copy RAM partitions, of which it receives a share again after it
+//!    restarts. It waits while it has the only current copy of other RAM tables, and gives up leaderships and votes.
+//! 2. `Closing`: it completes the forwarded requests that it has received. Its own clients then finish.
+//! 3. `Disconnecting`: it closes its replicas and links.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use mnemon_links::NodeId;
 use mnemon_replica::{RaftReplica, VOTERS_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::State;
 use crate::eventual::EventualReplicas;
+use crate::health::status::ClusterStatus;
 use crate::network::group_links::MAIN;
-use crate::network::wire::{Request, encode};
+use crate::network::node_state::{Goal, Phase};
+use crate::replicas::failover::hand_over;
 use crate::replicas::groups::GroupController;
 
-/// Interval between stop announcements, and the timeout for their replies.
-const ANNOUNCE_EVERY: Duration = Duration::from_millis(300);
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// The node stops anyway if no partition moves for this long, or if there is no leader for
 /// `LEADER_WITHIN_MS`.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
@@ -25,6 +31,45 @@ const LEADER_WITHIN_MS: u64 = 3_000;
 const FORWARDED_WITHIN: Duration = Duration::from_secs(2);
 /// The number of permits for forwarded requests, more than can ever run concurrently.
 pub(crate) const FORWARDED_MAX: u32 = 1 << 28;
+
+impl ClusterStatus {
+    /// Whether the node has entered its cluster, and has not left it.
+    fn is_in_cluster(&self) -> bool {
+        *self.state.borrow() == State::In
+    }
+
+    /// Runs the phases of a stop in which this node still has clients.
+    pub(crate) async fn drain_and_close(&self) {
+        if self.is_disposable && self.is_in_cluster() {
+            self.leave_before_stopping().await;
+        }
+        if self.is_in_cluster() {
+            self.peers.enter(Phase::Draining(Goal::Stop)).await;
+            self.controller.move_single_copy_partitions().await;
+            self.controller.outlast_last_copies().await;
+        }
+        for copy in self.copies.all() {
+            hand_over(&copy).await;
+        }
+        if self.is_in_cluster() {
+            self.controller.give_up_votes().await;
+            self.peers.enter(Phase::Closing).await;
+        }
+        self.controller.finish_forwarded().await;
+    }
+
+    /// Enters the last phase, unless the node was aborted without the earlier ones.
+    pub(crate) async fn disconnect(&self) {
+        if !self.controller.services.forwarded.is_closed() {
+            return;
+        }
+        // A group may have lost its third voter while this node's clients were finishing.
+        if self.is_in_cluster() {
+            self.controller.give_up_votes().await;
+        }
+        self.peers.enter(Phase::Disconnecting(Goal::Stop)).await;
+    }
+}
 
 impl GroupController {
     /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
@@ -56,31 +101,10 @@ impl GroupController {
             .then(|| staged + here + self.eventual.get().map_or(0, EventualReplicas::handing_over))
     }
 
-    /// Announces the shutdown to all reachable nodes and returns them.
-    pub(crate) async fn announce_stop(&self) -> Vec<NodeId> {
-        self.peers.stopping.add(self.peers.own());
-        self.announce(&Request::Stopping, ANNOUNCE_EVERY).await
-    }
-
-    /// Sends a request to all reachable nodes and returns them.
-    pub(crate) async fn announce(&self, request: &Request, within: Duration) -> Vec<NodeId> {
-        let peers = &self.peers;
-        let others: Vec<NodeId> =
-            peers.members.all().into_values().filter(|node| peers.can_reach(*node)).collect();
-        join_all(Vec::from_iter(
-            others.iter().map(|node| peers.links().call(*node, encode(request), within)),
-        ))
-        .await;
-        others
-    }
-
-    /// If a group needs this node, waits until all nodes have finished their transactions. Rows in other groups would
-    /// stay locked if this one stopped between the preparation and the decision.
-    pub(crate) async fn announce_closing(&self) {
-        self.peers.closing.add(self.peers.own());
-        if self.copies.all().iter().any(|copy| self.is_stopping(copy.links.group())) {
-            self.announce(&Request::Closing, FORWARDED_WITHIN).await;
-        }
+    pub(crate) fn is_any_group_stopping(&self) -> bool {
+        let Some(main) = self.copies.get(MAIN) else { return false };
+        let groups = Vec::from_iter(main.member.groups().borrow().keys().copied());
+        groups.into_iter().chain([MAIN]).any(|group| self.is_stopping(group))
     }
 
     /// Whether a group cannot continue without the nodes that have stopped or are closing.
@@ -104,21 +128,16 @@ impl GroupController {
     }
 
     /// Waits for running forwarded requests, then refuses new ones so that they go to another replica.
-    pub(crate) async fn finish_forwarded(&self) {
+    async fn finish_forwarded(&self) {
         let all = timeout(FORWARDED_WITHIN, self.services.forwarded.acquire_many(FORWARDED_MAX)).await;
         self.services.forwarded.close();
         drop(all);
     }
 
-    /// Asks the other nodes to stop forwarding requests to this node, even as a last resort.
-    pub(crate) async fn announce_disconnection(&self) {
-        self.announce(&Request::Disconnecting, ANNOUNCE_EVERY).await;
-    }
-
     /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
-    pub(crate) async fn move_single_copy_partitions(&self) {
+    async fn move_single_copy_partitions(&self) {
         // A new partition is either reserved before this point, and is counted, or `has_placement` refuses it.
-        self.peers.stopping.add(self.peers.own());
+        debug_assert!(self.peers.is_stopping(self.peers.own()));
         let Some((main, mut least)) = self.copies.get(MAIN).zip(self.single_copy_partition_count()) else {
             return;
         };
@@ -128,14 +147,13 @@ impl GroupController {
         );
         let (peers, mut moved_at) = (&self.peers, Instant::now());
         loop {
-            let others = self.announce_stop().await;
             // A move to this node may already have been in progress.
-            sleep(ANNOUNCE_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             let Some(left @ 1..) = self.single_copy_partition_count() else { return };
             if left < least {
                 (least, moved_at) = (left, Instant::now());
             }
-            if others.iter().all(|node| peers.stopping.has(*node))
+            if peers.reachable_members().into_iter().all(|node| peers.is_stopping(node))
                 || main.member.without_leader_ms().is_some_and(|for_ms| for_ms >= LEADER_WITHIN_MS)
                 || moved_at.elapsed() >= PROGRESS_WITHIN
             {

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::node_state::Duty;
 use super::peers::Peers;
 use super::wire::{CONSENSUS, Reply, Request, decode, encode};
 use super::workers::class_of;
@@ -230,7 +231,7 @@ impl mnemon_replica::Links for GroupLinks {
     }
 
     fn may_vote(&self, member: &Member) -> bool {
-        if self.peers.stopping.has(NodeId(member.node)) || !self.peers.can_reach(NodeId(member.node)) {
+        if !self.peers.may(NodeId(member.node), Duty::Votes) {
             return false;
         }
         // An outdated placement only delays a promotion, because no replica changes from disk to RAM.

@@ -1,10 +1,11 @@
 //! Tracks the reachability of the other nodes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
 use mnemon_distribution::DownReason;
@@ -15,18 +16,17 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::addresses::lacks_ip;
-use super::departures::Departures;
 use super::discovering::Beacon;
 use super::group_links::MemberMap;
 use super::introductions::Introductions;
+use super::node_state::{Duty, NodeState};
 use super::sightings::{FailureDetector, NodeLiveness};
+use super::state_exchange::NodeStates;
+use super::wire::{Request, encode};
 use crate::health::damage::DamageReports;
 
 /// Startup grace period for a node that has never connected.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
-
-/// How long a stopping node may still appear connected after the first of its connections has closed.
-const CLOSES_WITHIN: Duration = Duration::from_millis(200);
 
 /// A member that cannot be reached.
 #[derive(Clone, Copy, Debug)]
@@ -72,8 +72,6 @@ pub(crate) struct Peers {
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
-    /// The absent nodes that had announced their shutdown, with the time at which their first connection closed.
-    shut_down: Mutex<BTreeMap<NodeId, Instant>>,
     runtime: Handle,
     /// Whether this node has caught up since startup. Until then it admits no new members.
     pub(crate) has_joined: AtomicBool,
@@ -84,13 +82,7 @@ pub(crate) struct Peers {
     /// Whether the main group's log has ended with an incomplete record at this start.
     pub(crate) had_torn_log: AtomicBool,
     pub(crate) damage: DamageReports,
-    pub(crate) stopping: Departures,
-    /// The stopping nodes that are about to close their replicas.
-    pub(crate) closing: Departures,
-    /// The stopping nodes that are about to close their connections.
-    pub(crate) disconnecting: Departures<5>,
-    /// The nodes whose disks have stalled, now or in the last few seconds.
-    pub(crate) stalled: Departures<6>,
+    pub(crate) states: NodeStates,
     /// Gossiped states of the nodes to which this node has no connection.
     pub(crate) sightings: FailureDetector,
 }
@@ -109,17 +101,13 @@ impl Peers {
             log_memory: Arc::default(),
             absent: RwLock::default(),
             met: Mutex::default(),
-            shut_down: Mutex::default(),
             runtime: Handle::current(),
             has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
             unconfirmed_log: Mutex::default(),
             had_torn_log: AtomicBool::new(false),
             damage: DamageReports::default(),
-            stopping: Departures::default(),
-            closing: Departures::default(),
-            disconnecting: Departures::default(),
-            stalled: Departures::default(),
+            states: NodeStates::default(),
             sightings: FailureDetector::default(),
         }
     }
@@ -157,29 +145,52 @@ impl Peers {
             }
     }
 
+    /// The other members that can be reached.
+    pub(crate) fn reachable_members(&self) -> Vec<NodeId> {
+        self.members.all().into_values().filter(|node| self.can_reach(*node)).collect()
+    }
+
+    /// Sends a request to all reachable members, and waits for their replies.
+    pub(crate) async fn broadcast(&self, request: &Request, within: Duration) {
+        let members = self.reachable_members().into_iter();
+        join_all(Vec::from_iter(members.map(|node| self.links.call(node, encode(request), within)))).await;
+    }
+
+    /// A node's last known state. It outlasts the connection, so an absent node may have a later one.
+    pub(crate) fn state_of(&self, node: NodeId) -> NodeState {
+        if node == self.own() { self.states.own() } else { self.states.of_other(node) }
+    }
+
+    /// A node's state, if it can be reached.
+    pub(crate) fn current_state(&self, node: NodeId) -> Option<NodeState> {
+        self.can_reach(node).then(|| self.state_of(node))
+    }
+
+    /// Whether a node can be reached, and its state permits a duty.
+    pub(crate) fn may(&self, node: NodeId, duty: Duty) -> bool {
+        self.current_state(node).is_some_and(|state| state.permits(duty))
+    }
+
     /// Whether a node can be reached, and its disk has not stalled.
     pub(crate) fn is_working(&self, node: NodeId) -> bool {
-        self.can_reach(node) && !self.stalled.has(node)
+        self.current_state(node).is_some_and(|state| !state.is_stalled)
     }
 
-    /// Whether a node can be reached, and is not about to close the connection. The outcome of a request is
-    /// unknown if the connection closes before the reply.
-    pub(crate) fn takes_requests(&self, node: NodeId) -> bool {
-        let has_begun_closing =
-            self.shut_down.lock().get(&node).is_some_and(|at| at.elapsed() < CLOSES_WITHIN);
-        !has_begun_closing && !self.disconnecting.has(node) && self.can_reach(node)
+    /// Whether a node can be reached, but its disk has stalled.
+    pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
+        self.current_state(node).is_some_and(|state| state.is_stalled)
     }
 
-    /// Whether work should go to other nodes if possible.
-    pub(crate) fn is_avoided(&self, node: NodeId) -> bool {
-        self.stopping.has(node) || self.stalled.has(node) || self.shut_down.lock().contains_key(&node)
+    /// Whether a node can be reached, but has begun to stop.
+    pub(crate) fn is_stopping(&self, node: NodeId) -> bool {
+        self.current_state(node).is_some_and(|state| state.phase.is_stopping())
     }
 
     /// Whether a node is known to have stopped, or to be closing its replicas.
     pub(crate) fn is_going(&self, node: NodeId) -> bool {
-        let has_stopped =
-            self.absence(node).is_some_and(|of| of.is_stopped()) || self.shut_down.lock().contains_key(&node);
-        self.closing.has(node) || has_stopped && !self.can_reach(node)
+        let state = self.state_of(node);
+        let has_stopped = state.phase.is_stopping() || self.absence(node).is_some_and(|of| of.is_stopped());
+        !state.permits(Duty::Transactions) || has_stopped && !self.can_reach(node)
     }
 
     /// Updates reachability and keeps connections to `partners` (`None`: all nodes). Call it several times
@@ -222,7 +233,7 @@ impl Peers {
                     },
                 };
                 let has_shut_down =
-                    reason == Some(DownReason::Stopped) && self.shut_down.lock().contains_key(&node);
+                    reason == Some(DownReason::Stopped) && self.state_of(node).phase.is_stopping();
                 Some((
                     node,
                     Absence {
@@ -234,22 +245,10 @@ impl Peers {
                 ))
             })
             .collect();
-        self.shut_down.lock().retain(|node, at| absent.contains_key(node) || at.elapsed() < CLOSES_WITHIN);
         drop((absent, met));
         if !are_all_connected {
             self.broadcast_gossip(&news, &reached);
         }
-    }
-
-    /// Records that a connection to a node has closed.
-    pub(crate) fn note_disconnection(&self, node: NodeId) {
-        if self.stopping.has(node) {
-            self.shut_down.lock().insert(node, Instant::now());
-        }
-        self.stopping.remove(node);
-        self.closing.remove(node);
-        self.disconnecting.remove(node);
-        self.stalled.remove(node);
     }
 
     /// The members that were unreachable at the last check, by main group member ID.

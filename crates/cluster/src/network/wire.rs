@@ -7,6 +7,8 @@ use mnemon_table::router::Protocol;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::node_state::NodeState;
+
 /// The last byte of a message gives its type: a Raft message (preceded by the group number), a pub/sub message,
 /// a process message, gossip, read hints or a memory report.
 pub(crate) const CONSENSUS: u8 = 1;
@@ -57,7 +59,7 @@ pub(crate) enum Request {
     Here(String),
     /// Asks for the state of the node's replica of a group.
     Probe { group: u32 },
-    /// The sender is about to leave, so its partitions must move.
+    /// Level 18: the sender is about to leave.
     Leaving,
     /// Return the port for Redis Cluster clients.
     ClientPort,
@@ -70,7 +72,7 @@ pub(crate) enum Request {
     Alarms(String),
     /// A request about an eventual partition.
     Partition(PartitionRequest),
-    /// The sender is about to stop, so data that would be lost with it must move.
+    /// Level 18: the sender is about to stop.
     Stopping,
     /// Report what the receiver stores of a disk group.
     Survey { group: u32 },
@@ -82,27 +84,27 @@ pub(crate) enum Request {
     RemoveSender { group: u32 },
     /// Announce the highest format level that the receiver supports.
     FormatLevel,
-    /// Move the sender's partitions to other nodes, if there are enough of them. Older versions reject this.
+    /// Level 18: the sender is overloaded.
     Overloaded,
     /// Return the port for Sentinel clients. Older versions reject this.
     SentinelPort,
-    /// The sender is running its job to leave. The receiver only publishes the event.
+    /// Level 18: the sender is running its job to leave.
     LeaveStarted,
     /// Make the sender a learner of a group with two voters, because it is about to stop. Older versions reject this.
     DemoteSender { group: u32 },
     /// Report whether any of these nodes has a connection to the receiver. Older versions reject this.
     Hears(Vec<u128>),
-    /// The sender is about to close a replica that its group needs. Older versions reject this.
+    /// Level 18: the sender is about to close its replicas.
     Closing,
-    /// The sender's disk has stalled. Older versions reject this.
+    /// Level 18: the sender's disk has stalled.
     Stalled,
     /// Make the sender the leader of a group, if it has caught up. Sent from format level 18 on.
     HandOver { group: u32 },
     /// Like `SentinelPort`, with the server's report. Sent from format level 18 on.
     SentinelReport,
-    /// The sender is about to close its connections. Older versions reject this.
+    /// Level 18: the sender is about to close its connections.
     Disconnecting,
-    /// The sender withdraws its `Leaving`. Older versions reject this.
+    /// Level 18: the sender withdraws its `Leaving`.
     Staying,
     /// Report whether the receiver has room for a snapshot. Sent from format level 19 on.
     SnapshotOffer { group: u32, offer: SnapshotOffer },
@@ -112,6 +114,8 @@ pub(crate) enum Request {
     Renew { node: u128, after: u64 },
     /// An operator lets a data group continue without its damaged replicas. Sent from format level 19 on.
     GiveUpDamaged { group: u32 },
+    /// The sender's state. Sent to nodes that accept format level 19.
+    State(NodeState),
 }
 
 impl Request {

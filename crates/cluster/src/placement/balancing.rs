@@ -19,6 +19,7 @@ use mnemon_table::schema::{Consistency, Placement};
 use tokio::time::{Instant, sleep};
 
 use super::removed_nodes::vacate_removed_node;
+use crate::network::node_state::Duty;
 use crate::network::wire::{Request, encode};
 use crate::replicas::groups::GroupController;
 use crate::replicas::losses::{loss_of_memory, record_loss};
@@ -79,8 +80,9 @@ impl Balancer {
                 }
                 tracing::info!(partition, "partition moved");
                 // Hurry if a stopping node is waiting for these steps.
-                sleep(if self.controller.peers.stopping.is_any() { STEP_EVERY / 10 } else { STEP_EVERY })
-                    .await;
+                let is_stopping = |member: &Member| self.controller.peers.is_stopping(NodeId(member.node));
+                let is_awaited = self.controller.copies.members().iter().any(is_stopping);
+                sleep(if is_awaited { STEP_EVERY / 10 } else { STEP_EVERY }).await;
             }
         }
     }
@@ -116,7 +118,7 @@ impl Balancer {
             }
             plan.zones.extend(status.zones.get(number).map(|zone| (*node, zone.clone())));
         }
-        plan.relieve(|node| self.controller.leavers.overloaded.has(NodeId(node)));
+        plan.relieve(|node| self.controller.peers.state_of(NodeId(node)).is_overloaded);
         Some(plan.take(count).map(|step| (all[step.table].1.names()[step.partition].clone(), step)).collect())
     }
 
@@ -132,8 +134,8 @@ impl Balancer {
     fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(match self.controller.peers.absence(node) {
             None if self.controller.is_leaving(node) => NodeState::Leaving,
-            None if self.controller.peers.stopping.has(node) => NodeState::Stopping,
-            None if self.controller.peers.is_working(node) => NodeState::Up,
+            None if self.controller.peers.is_stopping(node) => NodeState::Stopping,
+            None if self.controller.peers.may(node, Duty::Placement) => NodeState::Up,
             Some(absence) if absence.since.elapsed() >= self.controller.replace_after => return None,
             Some(absence) if absence.is_stopped() && absence.since.elapsed() >= ENDED_AFTER => {
                 NodeState::Ended

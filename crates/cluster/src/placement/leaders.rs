@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
 
 use crate::network::group_links::GroupCopy;
+use crate::network::node_state::Duty;
 use crate::network::wire::{Reply, Request, encode};
 use crate::replicas::failover::{HAND_OVER_WITHIN, hand_over_to};
 use crate::replicas::groups::GroupController;
@@ -21,16 +22,22 @@ use crate::replicas::groups::GroupController;
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// How long a node must have been fit to lead a group before it asks for it. A node that keeps failing never does.
 const STABLE_FOR: Duration = Duration::from_secs(10);
+/// How long a node does not ask for leaderships after it has given them up.
+const DECLINE_FOR: Duration = Duration::from_mins(30);
 /// Writes pause during a transfer until the new leader has the whole log, so it must be this close already.
 const LAG_MAX_MS: u64 = 200;
 
 /// The preferred leader of each Raft group that has partitions.
 #[derive(Default)]
-pub(crate) struct Leaders(RwLock<BTreeMap<u32, u128>>);
+pub(crate) struct Leaders {
+    preferred: RwLock<BTreeMap<u32, u128>>,
+    /// When this node last gave up its leaderships because of an alarm.
+    pub(super) handed_over_at: RwLock<Option<Instant>>,
+}
 
 impl Leaders {
     pub(crate) fn of(&self, group: u32) -> Option<u128> {
-        self.0.read().get(&group).copied()
+        self.preferred.read().get(&group).copied()
     }
 }
 
@@ -81,7 +88,7 @@ impl LeaderBalancer {
             let wanted = own.filter(|group| self.could_take_over(*group, &placed[group]));
             let since = |group| (group, fit_since.get(&group).copied().unwrap_or_else(Instant::now));
             fit_since = wanted.map(since).collect();
-            *self.0.services.leaders.0.write() = leaders;
+            *self.0.services.leaders.preferred.write() = leaders;
             if let Some((group, since)) =
                 fit_since.iter_mut().find(|(_, since)| since.elapsed() >= STABLE_FOR)
             {
@@ -107,13 +114,12 @@ impl LeaderBalancer {
     /// Whether this node is a healthy follower of a healthy group.
     fn could_take_over(&self, group: u32, placed: &Placed) -> bool {
         let Some(GroupCopy { member, .. }) = self.0.copies.get(group) else { return false };
-        let is_up =
-            |node: &u128| self.0.peers.can_reach(NodeId(*node)) && !self.0.peers.is_avoided(NodeId(*node));
+        let is_up = |node: &u128| self.0.peers.may(NodeId(*node), Duty::Leadership);
         member.leader() != Some(member.membership().member)
             && self.0.is_settled(group, Some(&member), placed)
             && placed.nodes.iter().all(is_up)
             && member.allocation_failure().is_none()
-            && !self.0.leavers.not_leading.has(self.0.peers.own())
+            && self.0.services.leaders.handed_over_at.read().is_none_or(|at| at.elapsed() >= DECLINE_FOR)
     }
 
     async fn ask_for_leadership(&self, group: u32) {

@@ -5,16 +5,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::health::status::ClusterStatus;
-use crate::network::group_links::MAIN;
-use crate::network::wire::{Request, encode};
+use crate::network::node_state::Reason;
 use crate::replicas::failover::hand_over;
-
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 
 impl ClusterStatus {
     /// Makes other nodes the leaders of all groups that have another voter.
     pub async fn hand_over_leadership(&self) -> Result<(), String> {
-        self.controller.leavers.not_leading.add(self.peers.own());
+        *self.controller.services.leaders.handed_over_at.write() = Some(Instant::now());
         let mut kept = 0;
         for copy in self.copies.all().iter().filter(|copy| copy.member.status().borrow().voters.len() > 1) {
             hand_over(copy).await;
@@ -38,15 +35,7 @@ impl ClusterStatus {
 
     /// Asks the leader to place all partitions on other nodes for a time.
     pub async fn shed_partitions(&self, time: Duration) {
-        let (peers, until) = (&self.peers, Instant::now() + time);
-        while Instant::now() < until {
-            self.controller.leavers.overloaded.add(peers.own());
-            let leader =
-                self.copies.get(MAIN).and_then(|main| main.links.numbers().node_of(main.member.leader()?));
-            if let Some(leader) = leader.filter(|leader| *leader != peers.own()) {
-                drop(peers.links().call(leader, encode(&Request::Overloaded), ANNOUNCE_EVERY).await);
-            }
-            sleep(ANNOUNCE_EVERY).await;
-        }
+        let _overloaded = self.peers.states.hold(Reason::Overloaded);
+        sleep(time).await;
     }
 }

@@ -8,6 +8,7 @@ use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::{Group as _, StoreError};
 
 use super::balancing::Balancer;
+use crate::network::node_state::Duty;
 
 impl Balancer {
     /// Substitutes at most one node in each group, if this node leads the main group.
@@ -50,8 +51,6 @@ impl Balancer {
     }
 
     fn can_take_replicas(&self, node: NodeId) -> bool {
-        self.controller.peers.can_reach(node)
-            && !self.controller.is_leaving(node)
-            && !self.controller.peers.is_avoided(node)
+        self.controller.peers.may(node, Duty::Placement) && !self.controller.is_leaving(node)
     }
 }

@@ -15,13 +15,13 @@ use super::default_copies;
 use super::node_choice::ALL_NODES;
 use crate::membership::format_level;
 use crate::network::group_links::MAIN;
+use crate::network::node_state::Duty;
 
 impl ClusterView for ClusterTables {
     fn has_placement(&self, group: u32, placement: &Placement) -> bool {
         let Some(placed) = self.placed().remove(&group) else { return false };
         let peers = &self.controller.peers;
-        let loses_rows = self.controller.leavers.own_removal.receiver_count() > 0
-            || placed.is_in_ram() && peers.stopping.has(peers.own());
+        let loses_rows = peers.states.is_leaving() || placed.is_in_ram() && peers.is_stopping(peers.own());
         if placed.voting_nodes() == [peers.own().0] && loses_rows {
             return false;
         }
@@ -122,9 +122,9 @@ impl ClusterView for ClusterTables {
         let mut members = self.members();
         let peers = &self.controller.peers;
         members.retain(|member| peers.can_reach(NodeId(member.node)));
-        let (stopping, staying): (Vec<_>, Vec<_>) =
-            members.into_iter().partition(|member| peers.is_avoided(NodeId(member.node)));
-        let up = if staying.is_empty() { stopping } else { staying };
+        let (fit, unfit): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|member| peers.may(NodeId(member.node), Duty::Leadership));
+        let up = if fit.is_empty() { unfit } else { fit };
         up.into_iter().map(|member| member.name).collect()
     }
 

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::groups::GroupController;
 use crate::health::conditions::table_list;
 use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::node_state::Duty;
 use crate::network::wire::{Reply, Request, encode};
 
 /// How long a stopping node waits for a leadership transfer.
@@ -83,7 +84,7 @@ impl GroupController {
             let other = copy.member.status().borrow().other_voter(grant.member);
             other
                 .and_then(|other| copy.links.numbers().node_of(other))
-                .is_some_and(|node| self.peers.stopping.has(node))
+                .is_some_and(|node| self.peers.is_stopping(node))
         };
         let Some(grant) = placed.failover.grant.filter(|grant| !is_about_to_demote(grant)) else {
             return Ok(());
@@ -106,7 +107,7 @@ impl GroupController {
             let (group, node) = (copy.links.group(), copy.links.numbers().node_of(other)?);
             (group != MAIN && self.peers.can_reach(node)).then_some(async move {
                 // The other voter must be the leader to demote this node.
-                if !self.peers.stopping.has(node) {
+                if !self.peers.is_stopping(node) {
                     hand_over(&copy).await;
                 }
                 self.peers
@@ -158,7 +159,7 @@ pub(crate) async fn demote_stopping_voter(main: &RaftReplica, copy: &GroupCopy, 
         status.wait_for(|now| now.voters == [own]).await.ok().map(drop)
     };
     // Two nodes that stop together both stay current, so that either can start without the other.
-    let may_continue = has_grants(main) && !peers.stopping.has(peers.own());
+    let may_continue = has_grants(main) && !peers.is_stopping(peers.own());
     if may_continue && timeout(HAND_OVER_WITHIN, demotion).await == Ok(Some(())) {
         return Reply::Taken;
     }
@@ -171,11 +172,11 @@ pub(crate) async fn hand_over(copy: &GroupCopy) {
     if now.leader != Some(own) {
         return;
     }
-    let is_stalled = |number| {
-        copy.links.numbers().node_of(number).is_some_and(|node| copy.links.peers().stalled.has(node))
-    };
-    let is_there = |number: &u64| *number != own && copy.links.is_connected(*number) && !is_stalled(*number);
-    if let Some(next) = now.voters.iter().copied().find(is_there) {
+    let peers = copy.links.peers();
+    let others = now.voters.iter().copied().filter(|number| *number != own);
+    let nodes = others.filter_map(|number| Some((number, copy.links.numbers().node_of(number)?)));
+    let working = nodes.filter(|(_, node)| peers.is_working(*node));
+    if let Some((next, _)) = working.min_by_key(|(_, node)| !peers.may(*node, Duty::Leadership)) {
         hand_over_to(copy, next).await;
     }
 }

@@ -24,8 +24,8 @@ use crate::membership::changes::remove;
 use crate::membership::joining::ANSWER_WITHIN;
 use crate::network::group_links::{GroupCopy, MAIN};
 use crate::network::peers::Peers;
+use crate::network::state_exchange::Hold;
 use crate::network::wire::{Reply, Request, decode, encode};
-use crate::placement::leavers::Leavers;
 use crate::services::Services;
 use crate::services::dispatcher::{REMOVE_WITHIN, RETIRE_WITHIN};
 use crate::supervision::Workers;
@@ -57,7 +57,8 @@ pub(crate) struct GroupController {
     pub(crate) started: Instant,
     pub(crate) services: Arc<Services>,
     pub(crate) eventual: SharedReplicas,
-    pub(crate) leavers: Arc<Leavers>,
+    /// Keeps this node draining between the rounds of a leave that has no job.
+    pub(crate) plain_leave: tokio::sync::watch::Sender<Option<Hold>>,
 }
 
 impl GroupController {

@@ -19,6 +19,8 @@ use crate::membership::standing;
 use crate::network::addresses::receive_address;
 use crate::network::group_links::{GroupCopy, MAIN};
 use crate::network::introductions::INTRODUCTION;
+use crate::network::level_18::Announcement;
+use crate::network::node_state::{NodeState, Phase};
 use crate::network::sightings::GOSSIP_MESSAGE;
 use crate::network::wire::{
     CONSENSUS, Holding, PROCESSES, PUBLISHED, ReplicaState, Reply, Request, decode, encode,
@@ -52,13 +54,19 @@ impl Handler for Dispatcher {
                 request,
             );
         }
+        // Recorded at once, so that it stays in order with the sender's handshakes and other requests.
+        if let Some((cluster, request)) = cluster.as_ref().zip(request.as_ref())
+            && let Some(state) = record_state(&cluster.controller, &from, request)
+        {
+            return Box::pin(acknowledge_state(cluster.controller.clone(), from, state));
+        }
         Box::pin(async move {
             let Some(cluster) = cluster else {
                 return encode(&Reply::Later("the node is stopping".to_owned()));
             };
             let GroupController { copies, peers, catalog, services, eventual, .. } = &cluster.controller;
             let Some(main) = copies.get(MAIN) else {
-                return encode(&answer_without_main(&cluster.controller, &from, request).await);
+                return encode(&answer_without_main(&cluster.controller, &from, request));
             };
             encode(&match request {
                 Some(Request::Join { node, kept }) => {
@@ -71,9 +79,14 @@ impl Handler for Dispatcher {
                 }
                 Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
                 Some(Request::Standing) => standing::describe(&main, catalog, from.node).await,
-                Some(Request::Here(address)) => {
-                    cluster.controller.leavers.leaving.remove(from.node);
-                    receive_address(peers, &from, address)
+                Some(Request::Here(address)) => receive_address(peers, &from, address),
+                Some(Request::Damaged(report)) => {
+                    peers.damage.record(&from.name, report);
+                    Reply::Taken
+                }
+                Some(Request::GiveUpDamaged { group }) => {
+                    copies.failed.give_up(group);
+                    Reply::Taken
                 }
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(copies, group).await),
                 Some(Request::ClientPort) => {
@@ -104,11 +117,17 @@ impl Handler for Dispatcher {
                         handle_group_request(&main.member, catalog, copy, request, &from).await
                     }
                     Some(None) => Reply::NoCopy,
-                    None => receive_announcement(&cluster.controller, &from, &request).await,
+                    None => unknown(),
                 },
                 None => unknown(),
             })
         })
+    }
+
+    fn met(&self, peer: &Peer) {
+        if let Some(cluster) = self.0.upgrade() {
+            cluster.controller.peers.states.meet(peer);
+        }
     }
 
     fn lost(&self, node: NodeId) {
@@ -116,9 +135,6 @@ impl Handler for Dispatcher {
     }
 
     fn parted(&self, node: NodeId, silence: Duration) {
-        if let Some(cluster) = self.0.upgrade() {
-            cluster.controller.peers.note_disconnection(node);
-        }
         self.for_each_shared_replica(node, |copy, number| copy.parted(number, silence));
     }
 }
@@ -168,7 +184,7 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
 }
 
 /// Handles a request while this node's replica of the main group is not running.
-async fn answer_without_main(controller: &GroupController, from: &Peer, request: Option<Request>) -> Reply {
+fn answer_without_main(controller: &GroupController, from: &Peer, request: Option<Request>) -> Reply {
     let GroupController { peers, copies, .. } = controller;
     let is_damaged = peers.damage.has(MAIN, peers.links().name());
     match request {
@@ -180,34 +196,34 @@ async fn answer_without_main(controller: &GroupController, from: &Peer, request:
         Some(Request::Survey { group: MAIN }) if is_damaged => {
             Reply::Holding(Some(Holding::Nothing { token: 0, member: None }))
         }
-        Some(report @ Request::Damaged(_)) => receive_announcement(controller, from, &report).await,
+        Some(Request::Damaged(report)) => {
+            peers.damage.record(&from.name, report);
+            Reply::Taken
+        }
         _ => Reply::Later("the node is not in a cluster yet".to_owned()),
     }
 }
 
-/// Records what another node has announced about itself.
-async fn receive_announcement(controller: &GroupController, from: &Peer, news: &Request) -> Reply {
-    let GroupController { peers, copies, catalog, services, leavers, .. } = controller;
-    match news {
-        Request::Overloaded => leavers.overloaded.add(from.node),
-        Request::Leaving => {
-            leavers.leaving.add(from.node);
-            services.publish_leaving(&from.name);
-        }
-        Request::LeaveStarted => services.publish_leaving(&from.name),
-        Request::Staying => leavers.leaving.remove(from.node),
-        Request::Stopping => peers.stopping.add(from.node),
-        Request::Closing => {
-            peers.closing.add(from.node);
-            catalog.finish_transactions().await;
-        }
-        Request::Disconnecting => peers.disconnecting.add(from.node),
-        Request::Stalled => peers.stalled.add(from.node),
-        Request::Damaged(report) => peers.damage.record(&from.name, report.clone()),
-        Request::GiveUpDamaged { group } => copies.failed.give_up(*group),
-        _ => return unknown(),
+/// If a request is about its sender's state, records it and returns that state.
+fn record_state(controller: &GroupController, from: &Peer, request: &Request) -> Option<NodeState> {
+    let states = &controller.peers.states;
+    if let Request::State(state) = request {
+        return Some(states.receive(from, *state));
     }
-    Reply::Taken
+    let announcement = Announcement::from_request(request, || controller.is_leaving(from.node))?;
+    Some(states.receive_announcement(from, announcement))
+}
+
+/// Replies once this node has acted on another node's state.
+async fn acknowledge_state(controller: GroupController, from: Peer, state: NodeState) -> Vec<u8> {
+    if state.phase.is_leaving() && controller.peers.members.number_of(from.node).is_some() {
+        controller.services.publish_leaving(&from.name);
+    }
+    // Rows in other groups would stay locked if a group stopped between the preparation and the decision.
+    if state.phase == Phase::Closing && controller.is_any_group_stopping() {
+        controller.catalog.finish_transactions().await;
+    }
+    encode(&Reply::Taken)
 }
 
 fn unknown() -> Reply {

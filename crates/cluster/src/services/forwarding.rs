@@ -13,6 +13,7 @@ use mnemon_table::{Catalog, Placing};
 
 use super::Services;
 use crate::network::group_links::MAIN;
+use crate::network::node_state::{Duty, NodeState};
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::network::workers::class_of;
 use crate::placement::allocator::{ClusterTables, RUN_WITHIN};
@@ -40,17 +41,19 @@ impl Transport for ClusterTables {
 
     fn replicas(&self, group: u32) -> Vec<u128> {
         let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
-        nodes.retain(|node| peers.takes_requests(NodeId(*node)));
+        nodes.retain(|node| *node == peers.own().0 || peers.may(NodeId(*node), Duty::Requests));
         // If the connection closes or the node stalls during a request, its outcome is unknown.
-        let risk = |node| (peers.stopping.has(node), peers.is_avoided(node));
+        let risk = |state: NodeState| (state.phase.is_stopping(), !state.permits(Duty::Leadership));
         let leader = self.controller.services.leaders.of(group);
-        nodes.sort_by_key(|node| (risk(NodeId(*node)), Some(*node) != leader));
+        nodes.sort_by_key(|node| (risk(peers.state_of(NodeId(*node))), Some(*node) != leader));
         nodes
     }
 
     fn other_nodes(&self, group: u32) -> Vec<u128> {
         let (assigned, mut nodes) = (self.assigned(group), self.all_node_ids());
-        nodes.retain(|node| !assigned.contains(node) && self.controller.peers.takes_requests(NodeId(*node)));
+        nodes.retain(|node| {
+            !assigned.contains(node) && self.controller.peers.may(NodeId(*node), Duty::Requests)
+        });
         nodes
     }
 

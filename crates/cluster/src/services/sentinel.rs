@@ -43,7 +43,7 @@ async fn look(tables: &ClusterTables) -> SentinelNodes {
     let (running, absent): (Vec<_>, Vec<_>) = members
         .iter()
         .zip(replies)
-        .partition(|(member, reply)| reply.is_some() && !controller.peers.stopping.has(NodeId(member.node)));
+        .partition(|(member, reply)| reply.is_some() && !controller.peers.is_stopping(NodeId(member.node)));
     let running = running.into_iter().filter_map(|(member, reply)| {
         let (port, report) = match reply? {
             Reply::ClientPort(port) => (port?, Vec::new()),

@@ -11,11 +11,12 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 17] = [
+const PROCESSES: [&str; 18] = [
     "eventual",
     "groups",
     "identity",
     "reachability",
+    "node-states",
     "removal",
     "cleanup",
     "read-hints",

@@ -2,9 +2,10 @@
 //! check the results.
 
 use mnemon_simulator::scenario::{Copies, Placement, PlannedOperation, Storage, TableSpec};
-use mnemon_simulator::{NodeOperation, Operation, Report, Scenario, TableOperation, Workload};
+use mnemon_simulator::{Mode, NodeOperation, Operation, Report, Scenario, TableOperation, Workload};
 
 use crate::runner;
+use crate::scripts::assert_passes;
 
 const LEAVE_AT_MS: u64 = 200;
 
@@ -47,4 +48,13 @@ fn a_job_plans_again_if_a_node_of_its_new_partitions_leaves() {
     assert_eq!(report.successes["leave"], (1, 1));
     assert!(timeline.contains("table change failed"), "the leave has missed the first attempt:\n{timeline}");
     assert_eq!(report.successes["partition"], (1, 1), "{timeline}");
+}
+
+#[test]
+fn a_node_gets_its_partitions_back_after_an_abandoned_leave_at_either_format_level() {
+    for start_on_old_version in [false, true] {
+        let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+        scenario.settings.start_on_old_version = start_on_old_version;
+        assert_passes(&scenario, Mode::AbandonedLeaves);
+    }
 }

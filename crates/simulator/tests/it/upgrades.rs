@@ -34,21 +34,6 @@ fn an_operation_of_the_next_level_is_refused_until_all_nodes_are_upgraded() {
 }
 
 #[test]
-fn a_detached_leave_is_refused_until_all_nodes_are_upgraded() {
-    let mut scenario = Scenario::for_conformance();
-    scenario.settings.start_on_old_version = true;
-    let leave = || NodeOperation::DetachedLeave { cancel_after_ms: None };
-    let plan =
-        |(at_ms, operation)| PlannedOperation { at_ms, via: 0, operation: Operation::Nodes(operation) };
-    scenario.operations =
-        [(0, leave()), (2_000, NodeOperation::RollingRestart), (20_000, leave())].map(plan).into();
-    let report = runner().run(&scenario);
-    assert!(report.violation.is_none(), "{:?}", report.violation);
-    assert_eq!(report.successes["detached-leave"], (1, 2));
-    assert!(report.timeline.iter().any(|line| line.contains("have not announced: n1, n2, n3")));
-}
-
-#[test]
 fn a_lost_reply_is_not_recovered_before_the_upgrade() {
     let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
     scenario.settings.start_on_old_version = true;

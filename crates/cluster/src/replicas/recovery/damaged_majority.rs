@@ -35,7 +35,7 @@ pub(super) async fn recover_damaged_groups(
     level.map_err(|cause| refused("NOQUORUM", format!("cannot give up the damaged replicas: {cause}")))?;
     for &group in &groups {
         controller.copies.failed.give_up(group);
-        controller.announce(&Request::GiveUpDamaged { group }, REPLY_WITHIN).await;
+        controller.peers.broadcast(&Request::GiveUpDamaged { group }, REPLY_WITHIN).await;
     }
     let recovered = async {
         for &group in &groups {
