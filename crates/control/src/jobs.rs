@@ -153,6 +153,10 @@ impl Jobs {
 
     /// Completes the job that had reserved a table which has now opened.
     pub fn opened(&mut self, table: TableId) {
+        debug_assert!(
+            self.attempts().filter(|attempt| attempt.reservation == Some(table)).count() <= 1,
+            "several attempts have reserved {table:?}"
+        );
         self.end_attempts(|attempt| attempt.reservation == Some(table), &Verdict::Done);
     }
 
@@ -203,6 +207,10 @@ impl Jobs {
         let Some(job) = self.unfinished.get_mut(&job) else { return };
         self.last_attempt += 1;
         let id = AttemptId(self.last_attempt);
+        debug_assert!(
+            job.attempt().is_none_or(|earlier| earlier.id.0 < id.0),
+            "an attempt's ID is used again"
+        );
         job.state = JobState::Running(Attempt { id, node, reports: 0, reservation: None });
     }
 
@@ -249,6 +257,7 @@ impl Jobs {
 
     fn end(&mut self, id: JobId, outcome: Outcome) {
         let Some(mut job) = self.unfinished.remove(&id) else { return };
+        debug_assert!(self.get(id).is_none(), "{id:?} has ended before");
         job.state = JobState::Ended(if job.is_decided { Outcome::Done } else { outcome });
         job.spec.goal = None;
         if self.ended.len() == ENDED_MAX {

@@ -51,6 +51,13 @@ impl HandedOver {
     }
 }
 
+impl EventualReplicas {
+    /// Whether writes are paused, and would be handed over if this node were removed later.
+    pub(crate) fn may_request_removal(&self) -> bool {
+        !self.everywhere.takes_writes() && self.has_requested_removal.load(Ordering::SeqCst)
+    }
+}
+
 fn names(members: Vec<Member>) -> Vec<String> {
     let mut names: Vec<String> = members.into_iter().map(|member| member.name).collect();
     names.sort_unstable();

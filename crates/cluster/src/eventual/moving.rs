@@ -63,6 +63,7 @@ impl GroupController {
         if partition.replicas.iter().map(|replica| &replica.node).eq(nodes) {
             return Ok(());
         }
+        debug_assert!(!nodes.is_empty(), "an eventual partition would lose all its replicas");
         self.catalog
             .admin()
             .place_eventual_partition(partition, nodes)

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_eventual::{EventualReplica, HandOver};
@@ -230,6 +231,10 @@ impl GroupController {
     ) -> Result<(), TableError> {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let Some(replicas) = self.eventual.get() else { return Ok(()) };
+        debug_assert!(
+            replicas.is_started.load(Ordering::SeqCst),
+            "a replica starts without the cluster time"
+        );
         let partition = self.catalog.directory().eventual_partition(group);
         let existing = replicas.partitions.lock().get(&(group, id)).cloned();
         let (replica, mut phase) = match (existing, &partition) {
@@ -246,7 +251,13 @@ impl GroupController {
         let publish = |others: &[Remote], phase| {
             let others = others.iter().map(|other| other.id).collect();
             let own = LocalPartition { replica: replica.clone(), others, phase };
-            replicas.partitions.lock().insert((group, id), own);
+            let mut partitions = replicas.partitions.lock();
+            partitions.insert((group, id), own);
+            let of_group = partitions.range((group, 0)..=(group, u64::MAX));
+            debug_assert!(
+                of_group.filter(|(_, own)| own.phase == Phase::Serving).count() <= 1,
+                "two replicas of partition {group} serve on one node"
+            );
         };
         let began = Instant::now();
         // Register the replica first: a concurrent leave then either sees it, or has already paused writes

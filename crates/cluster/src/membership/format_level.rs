@@ -36,8 +36,10 @@ pub(crate) fn highest_level(setting: Option<u16>) -> Result<FormatLevel, Error> 
 /// Applies the committed level to the links, and raises it on the leader. Stops the node if it does not support it.
 pub(crate) async fn follow(peers: Arc<Peers>, main: Arc<RaftReplica>, state: watch::Sender<State>) {
     let (mut status, highest) = (main.status(), peers.highest_level);
+    let mut level = status.borrow().level;
     loop {
-        let level = status.borrow_and_update().level;
+        let before = std::mem::replace(&mut level, status.borrow_and_update().level);
+        debug_assert!(level >= before, "the format level has fallen from {before} to {level}");
         if level > highest {
             let cause = format!(
                 "the cluster uses format level {level}, but this node accepts at most {highest}; upgrade it, or \

@@ -185,6 +185,7 @@ impl Entering {
         directory: &mut GroupDirectory,
         clock: &Arc<GroupClock>,
     ) -> Result<[u64; 4], String> {
+        debug_assert!(directory.membership().is_none(), "a member would take another identity");
         self.prefer_former_cluster().await?;
         let store = self.empty_store(clock);
         if self.join.is_empty() {
@@ -330,6 +331,7 @@ impl Entering {
     ) -> Result<(), String> {
         let Self { peers, catalog, .. } = self;
         let member = opening.member().clone();
+        debug_assert!(self.controller.copies.get(MAIN).is_none(), "the node enters its cluster twice");
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
         catalog.write_directory().add_group(member.clone());

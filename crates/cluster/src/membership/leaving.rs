@@ -189,6 +189,7 @@ impl ClusterStatus {
                 // The removal closes this node's connections.
                 disconnecting = Some(self.peers.enter(Phase::Disconnecting(Goal::Leave)).await);
             }
+            debug_assert!(replicas.may_request_removal(), "eventual writes could be lost with this node");
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
                     handed_over.finish();

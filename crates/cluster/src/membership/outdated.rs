@@ -107,6 +107,7 @@ impl Entering {
         id: u128,
         standing: Standing,
     ) -> Result<(GroupDirectory, PathBuf), String> {
+        debug_assert!(self.give.borrow().is_none(), "the node changes its ID while its main replica runs");
         let kept_in = self.write_when_possible(|| Ok(volume::move_aside(&self.path)?)).await?;
         tracing::warn!(
             kept_in = %kept_in.display(),

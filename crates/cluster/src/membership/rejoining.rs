@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::State;
 use super::joining::Entering;
 use super::outdated::{OUTDATED, mark_and_stop};
+use super::renewal::has_file;
 use crate::health::status::ClusterStatus;
 use crate::network::wire::{decode, encode};
 
@@ -99,6 +100,7 @@ impl Entering {
             }
         }
         if let Some(former) = former {
+            debug_assert!(has_file(&self.path, REJOIN), "the cluster to rejoin is not recorded");
             // Nodes with `--expect` must not count this one towards a new cluster.
             self.peers.has_cluster.store(true, Ordering::SeqCst);
             self.peers.links().join_cluster(former.id);

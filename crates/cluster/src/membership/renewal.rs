@@ -269,6 +269,7 @@ impl Entering {
         admission: &Admission,
         store: &Store,
     ) -> Result<(GroupDirectory, Option<KeptFiles>), String> {
+        debug_assert!(has_file(&self.path, DAMAGED), "a new member ID was committed without the marker");
         let kept = self.write_when_possible(|| GroupDirectory::set_aside(&self.path)).await?;
         let mut directory =
             self.write_when_possible(|| GroupDirectory::open(&self.path, random_uuid)).await?;

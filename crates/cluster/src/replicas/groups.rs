@@ -276,6 +276,7 @@ impl GroupController {
                 return Err("waiting for the first assigned node to create the replica group".to_owned());
             }
         }
+        debug_assert!(directory.membership().is_some(), "group {group} was neither founded nor joined");
         self.copies.joining.write().remove(&group);
         self.open(group, directory, (store, clock), false).await.inspect_err(note_unreadable)?;
         self.copies.unreadable.write().remove(&group);

@@ -114,6 +114,8 @@ impl GroupController {
             self.close(copy).await?;
         }
         let path = self.copies.directory(group);
+        debug_assert!(self.copies.get(group).is_none(), "the files of a running replica are moved");
+        debug_assert!(!failed.replaced.lock().contains(&group), "group {group} is replaced twice in one run");
         let kept_in = blocking(move || Ok(volume::move_aside(&path)?)).await?;
         let damage = failed.damaged().remove(&group);
         failed.forget(group);

@@ -75,6 +75,7 @@ impl GroupController {
     }
 
     pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
+        debug_assert!(self.copies.get(group).is_none(), "the files of a running replica are deleted");
         let path = self.copies.directory(group);
         self.copies.deletions.fetch_add(1, Ordering::SeqCst);
         remove_files(path).await

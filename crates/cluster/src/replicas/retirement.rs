@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
 use super::replica_files::remove_files;
+use crate::network::group_links::MAIN;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -109,6 +110,10 @@ impl GroupController {
     }
 
     async fn delete_files(&self, group: u32) -> Result<(), String> {
+        debug_assert!(
+            self.copies.get(MAIN).is_none_or(|main| !main.member.groups().borrow().contains_key(&group)),
+            "group {group} is not retired"
+        );
         for path in [self.copies.directory(group), self.copies.learner_directory(group)] {
             if volume::current().exists(&path) {
                 remove_files(path).await?;

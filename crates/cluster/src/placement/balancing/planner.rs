@@ -68,6 +68,19 @@ fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
 }
 
 impl Plan {
+    /// Whether a step adds only nodes that are up, and abandons only RAM replicas whose nodes have ended or are lost.
+    fn is_safe(&self, step: &Step) -> bool {
+        let Assignment { partitions, in_ram, copies, is_eventual } = &self.tables[step.table];
+        let holders = &partitions[step.partition];
+        let may_hold = |node| holders.contains(node) || self.nodes.get(node) == Some(&NodeState::Up);
+        let is_gone = |node| {
+            let is_awaited = *copies > 1 && !is_eventual && self.unreachable.contains(node);
+            self.nodes.get(node).is_none_or(|state| *state == NodeState::Ended) && !is_awaited
+        };
+        let is_lost = *in_ram && holders.iter().all(is_gone);
+        !step.nodes.is_empty() && step.nodes.iter().all(may_hold) && (is_lost || !step.is_empty)
+    }
+
     /// Treats overloaded nodes as leaving, provided that the remaining nodes can hold all copies.
     pub(super) fn relieve(&mut self, is_overloaded: impl Fn(u128) -> bool) {
         let up = self.nodes.iter_mut().filter(|(_, state)| **state == NodeState::Up);
@@ -90,6 +103,7 @@ impl Iterator for Plan {
         let moves = tables.iter().filter_map(|table| Some((table, table.best_move()?)));
         let step = repair
             .or_else(|| moves.min_by_key(|(_, of)| of.reason).map(|(table, best)| table.step_for(best)))?;
+        debug_assert!(self.is_safe(&step), "{step:?} in {self:?}");
         self.tables[step.table].partitions[step.partition].clone_from(&step.nodes);
         Some(step)
     }

@@ -198,6 +198,7 @@ impl GroupController {
         };
         let holdings = first_round.iter().cloned().collect::<Option<Vec<_>>>();
         let Some(holdings) = holdings.filter(|holdings| condition(holdings)) else { return Ok(None) };
+        debug_assert_eq!(holdings.len(), members.len(), "a member has not replied");
         main.read().await.map_err(|cause| cause.to_string())?;
         if main.groups().borrow().get(&group) != Some(placed) || main.status().borrow().members != members {
             return Ok(None);

@@ -100,6 +100,7 @@ impl GroupController {
         }
         let path = self.copies.learner_directory(group);
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
+        debug_assert!(directory.membership().is_none(), "a learner would use its member ID again");
         let member = self.as_member(0, own).ok_or("this node is not in the cluster")?;
         let (store, clock) = self.new_store(group, placed);
         self.join(&mut directory, &store, group, placed, member).await?;
