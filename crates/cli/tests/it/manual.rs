@@ -86,7 +86,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
 fn every_check_is_explained() {
     let data = crate::data::place("manual-checks");
     let node = Running::start(binary_on(&data).args(["--http", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]));
-    node.connect().ask("T.WAIT 30000 db0", "+OK\r\n");
+    wait_until(|| crate::cluster::is_ready(&node));
     let text = crate::operator::get(&node, "/readyz?verbose");
     // The name follows a marker: `[+]`, `[-]` or `[!]`.
     let checks = text.lines().filter_map(|line| line.strip_prefix('[')?.split_once(']')?.1.split(' ').next());
