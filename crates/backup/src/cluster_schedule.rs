@@ -102,7 +102,7 @@ impl Backups {
         let mut backups = self.describe().await.unwrap_or_default();
         backups.retain(|backup| backup.failure.is_none() && names::is_scheduled(&series, &backup.name));
         // A partial backup is repeated once the nodes and tables that it lacks are back.
-        let nodes = OtherNode::all(self.catalog()).await.unwrap_or_default();
+        let nodes = OtherNode::all(self.catalog());
         let lacked = backups.iter().flat_map(|backup| &backup.missing);
         let tables = BTreeSet::from_iter(lacked.filter(|label| node_of_label(label).is_none()).cloned());
         let counts =

@@ -75,7 +75,7 @@ impl Backups {
     pub async fn announce_key(self: Arc<Self>) {
         let mut informed = BTreeSet::new();
         while self.options.key.is_some() && self.is_in_cluster() {
-            let mut nodes = OtherNode::all(self.catalog()).await.unwrap_or_default();
+            let mut nodes = OtherNode::all(self.catalog());
             nodes.retain(OtherNode::is_reachable);
             informed.retain(|name| nodes.iter().any(|node| node.name == *name));
             nodes.retain(|node| !informed.contains(&node.name));

@@ -49,16 +49,9 @@ pub(crate) struct OtherNode {
 }
 
 impl OtherNode {
-    /// # Errors
-    /// `Table` if a member runs an older version.
-    pub(crate) async fn all(catalog: &Catalog) -> Result<Vec<Self>, BackupError> {
-        Ok(catalog
-            .admin()
-            .backup_peers()
-            .await?
-            .into_iter()
-            .map(|(name, peer)| Self { name, peer })
-            .collect())
+    /// The other members of the cluster.
+    pub(crate) fn all(catalog: &Catalog) -> Vec<Self> {
+        catalog.router().other_members().into_iter().map(|(name, peer)| Self { name, peer }).collect()
     }
 
     pub(crate) fn is_reachable(&self) -> bool {
@@ -111,7 +104,7 @@ impl OtherNode {
 
 /// Returns the replies of the other nodes, by name. Nodes that fail or reply late are left out.
 pub(crate) async fn ask_all<T: DeserializeOwned>(catalog: &Catalog, request: &Request) -> Vec<(String, T)> {
-    let Ok(Ok(nodes)) = timeout(WAIT, OtherNode::all(catalog)).await else { return Vec::new() };
+    let nodes = OtherNode::all(catalog);
     let replies = join_all(Vec::from_iter(nodes.iter().map(|node| timeout(WAIT, node.ask(request))))).await;
     nodes.into_iter().zip(replies).filter_map(|(node, reply)| Some((node.name, reply.ok()?.ok()?))).collect()
 }

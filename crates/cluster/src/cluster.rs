@@ -132,7 +132,7 @@ impl Cluster {
             catalog.admin().groups_are_here();
             return Ok(None);
         };
-        let highest_level = format_level::highest_level(settings.max_format_level)?;
+        let highest_level = format_level::highest_level(settings.max_format_level);
         catalog.write_directory().hold_empty_databases();
         let (node, directory) = open_directory(path.clone()).await?;
         let (node, secret) = (NodeId(node), secrets::from_settings(&settings));

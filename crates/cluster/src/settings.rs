@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use mnemon_control::FormatLevel;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Placement;
 
@@ -92,6 +93,23 @@ pub struct ClusterSettings {
     pub workers: usize,
     /// The command that starts this node, shown to operators while it is down.
     pub start_command: String,
+}
+
+impl ClusterSettings {
+    /// Checks `max_format_level`. Call this before the data directory is opened, so that a rollback remains possible.
+    ///
+    /// # Errors
+    /// The reason why this version cannot run at that level.
+    pub fn check_format_level(&self) -> Result<(), String> {
+        let oldest = FormatLevel::OLDEST;
+        match self.max_format_level {
+            Some(level) if level < oldest.0 => Err(format!(
+                "must be at least {oldest}. Raise or remove it; to keep a rollback to level {level} possible, \
+                 upgrade to release 160b4ca2 first"
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 #[cfg(test)]

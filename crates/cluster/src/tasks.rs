@@ -37,11 +37,11 @@ impl Tasks {
         let (announcer, zone, path) = (entering.announcer(), entering.zone.clone(), entering.path.clone());
         joining.ensure(0, || enter(entering));
         tasks.add("joining", status, move |status| monitor_joining(status, joining.clone()));
-        tasks.add_for_member("registration", status, move |_, main| {
+        tasks.add_at_any_level("registration", status, move |_, main| {
             register(main, announcer.clone(), zone.clone())
         });
         let cluster = status.clone();
-        tasks.add_for_member("identity", status, move |_, main| {
+        tasks.add_at_any_level("identity", status, move |_, main| {
             check_identity(cluster.clone(), main, path.clone())
         });
         tasks.add("reachability", status, check_reachability);
@@ -83,14 +83,31 @@ impl Tasks {
             });
         }
         let state = status.state_sender.clone();
-        tasks.add_for_member("format-level", status, move |controller, main| {
+        tasks.add_at_any_level("format-level", status, move |controller, main| {
             format_level::follow(controller.peers, main, state.clone())
         });
         tasks
     }
 
-    /// Adds a task that begins once this node's replica of the main group is running.
+    /// Adds a task that begins once this node is a member, and its cluster is at a supported format level.
     fn add_for_member<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        id: &'static str,
+        status: &ClusterStatus,
+        run: impl Fn(GroupController, Arc<RaftReplica>) -> F + Clone + Send + Sync + 'static,
+    ) {
+        self.add_at_any_level(id, status, move |controller, main| {
+            let run = run.clone();
+            async move {
+                if format_level::await_oldest(&main).await {
+                    run(controller, main).await;
+                }
+            }
+        });
+    }
+
+    /// Adds a task that begins once this node's replica of the main group is running.
+    fn add_at_any_level<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         id: &'static str,
         status: &ClusterStatus,
@@ -107,7 +124,7 @@ impl Tasks {
         });
     }
 
-    /// Like `add_for_member`, for a task that checks the node's health.
+    /// Like `add_at_any_level`, for a task that checks the node's health.
     fn add_check<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         id: &'static str,
@@ -115,7 +132,7 @@ impl Tasks {
         run: fn(Health, Arc<RaftReplica>) -> F,
     ) {
         let health = status.health.clone();
-        self.add_for_member(id, status, move |_, main| run(health.clone(), main));
+        self.add_at_any_level(id, status, move |_, main| run(health.clone(), main));
     }
 }
 

@@ -224,8 +224,8 @@ impl Links {
         if message.len() > MAX_BODY_BYTES {
             return false;
         }
-        let (known, workers) = (self.0.local.known.read(), &self.0.local.workers);
-        known.get(&to).is_some_and(|known| known.link(class, workers).queue.push(Kind::Message, message))
+        let known = self.0.local.known.read();
+        known.get(&to).is_some_and(|known| known.link(class).queue.push(Kind::Message, message))
     }
 
     /// Returns the currently connected nodes, ordered by ID.

@@ -78,13 +78,11 @@ impl Known {
         Self { urgent, consensus, bulk, data, tasks }
     }
 
-    pub(crate) fn link(&self, class: Class, workers: &Workers) -> &Arc<Link> {
+    pub(crate) fn link(&self, class: Class) -> &Arc<Link> {
         match class {
             Class::Urgent => &self.urgent,
             Class::Bulk => &self.bulk,
-            Class::Data(key) if workers.are_dialling() && !self.data.is_empty() => {
-                &self.data[key as usize % self.data.len()]
-            }
+            Class::Data(key) if !self.data.is_empty() => &self.data[key as usize % self.data.len()],
             Class::Consensus | Class::Data(_) => &self.consensus,
         }
     }

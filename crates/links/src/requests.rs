@@ -55,7 +55,7 @@ impl Links {
     ) -> Result<Vec<u8>, ClusterError> {
         check_length(&request)?;
         let local = &self.0.local;
-        let link = local.known.read().get(&to).map(|known| known.link(class, &local.workers).clone());
+        let link = local.known.read().get(&to).map(|known| known.link(class).clone());
         let link = link.ok_or(ClusterError::Unknown { node: to })?;
         let name = || link.describe();
         let call = link.calls.begin();

@@ -4,7 +4,6 @@
 //! nodes have as many workers, a message therefore arrives on the thread that its key belongs to.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::runtime::Handle;
 
@@ -16,7 +15,6 @@ pub const WORKERS_MAX: usize = 16;
 #[derive(Default)]
 pub(crate) struct Workers {
     runtimes: OnceLock<Vec<Handle>>,
-    are_dialling: AtomicBool,
 }
 
 impl Workers {
@@ -27,10 +25,6 @@ impl Workers {
     pub(crate) fn of(&self, key: u32) -> Option<&Handle> {
         self.all().get((key as usize).checked_rem(self.all().len())?)
     }
-
-    pub(crate) fn are_dialling(&self) -> bool {
-        self.are_dialling.load(Ordering::Relaxed)
-    }
 }
 
 impl Links {
@@ -38,12 +32,6 @@ impl Links {
     /// effect once a node is known or has connected.
     pub fn set_workers(&self, runtimes: impl IntoIterator<Item = Handle>) {
         self.0.local.workers.runtimes.get_or_init(|| runtimes.into_iter().take(WORKERS_MAX).collect());
-    }
-
-    /// Lets the workers open their own connections, which older versions refuse. Until then,
-    /// [`Class::Data`](crate::Class::Data) shares the connection of `Consensus`, so its order is not kept across this call.
-    pub fn allow_data_connections(&self) {
-        self.0.local.workers.are_dialling.store(true, Ordering::Relaxed);
     }
 
     /// The worker for a key, if this node has workers.

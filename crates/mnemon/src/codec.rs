@@ -7,7 +7,7 @@ use std::any::type_name;
 use std::borrow::Cow;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use mnemon_store::{Collection, Row, Value};
@@ -223,12 +223,7 @@ impl<T: DeserializeOwned> Codec<T> {
     /// # Errors
     /// `BadRecord` if the value cannot be encoded, or if the table's Rust type could not read the result.
     #[inline]
-    pub(crate) fn encode(
-        &self,
-        catalog: &Weak<Catalog>,
-        table: &Table,
-        value: &T,
-    ) -> Result<Encoded<'_>, TableError>
+    pub(crate) fn encode(&self, table: &Table, value: &T) -> Result<Encoded<'_>, TableError>
     where
         T: Serialize,
     {
@@ -238,10 +233,7 @@ impl<T: DeserializeOwned> Codec<T> {
         } else {
             Cow::Owned(self.current_layout(table, &table.schema())?)
         };
-        let mut record = layout.write(value).map_err(|cause| bad_record(table, &cause))?;
-        if layout.has_undefined() && may_have_older_readers(catalog) {
-            record = layout.without_undefined(&record)?;
-        }
+        let record = layout.write(value).map_err(|cause| bad_record(table, &cause))?;
         if self.has_synonyms {
             self.warn_of_ambiguous_key(table, &layout, record.as_ref());
         }
@@ -272,15 +264,6 @@ impl<T: DeserializeOwned> Codec<T> {
             );
         }
     }
-}
-
-/// Whether the cluster may have nodes that cannot decode `undefined` as an omitted field.
-fn may_have_older_readers(catalog: &Weak<Catalog>) -> bool {
-    const UNDEFINED_FORMAT_LEVEL: u16 = 18;
-    catalog
-        .upgrade()
-        .and_then(|catalog| catalog.router().format_level())
-        .is_some_and(|level| level < UNDEFINED_FORMAT_LEVEL)
 }
 
 fn bad_record(table: &Table, cause: &mnemon_term::Error) -> TableError {

@@ -32,7 +32,7 @@ impl Encoded<'_> {
     /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
     pub(crate) fn merge_condition(&self, table: &TableVersion) -> Option<When> {
         if !self.layout.has_unknown() {
-            return table.can_check_fields().then_some(When::KeepsFields);
+            return Some(When::KeepsFields);
         }
         self.layout.unknown_tail().filter(|_| table.can_keep_attributes()).map(When::KeepsAttributes)
     }

@@ -46,8 +46,6 @@ pub(crate) struct Layout {
     is_regular: AtomicBool,
     /// For each field, the term that is stored when `skip_serializing_if` omits it.
     omitted: Vec<OnceLock<Term>>,
-    /// Whether one of them is [`UNDEFINED`].
-    has_undefined: AtomicBool,
 }
 
 #[derive(PartialEq)]
@@ -90,7 +88,6 @@ impl Layout {
             has_hidden_parts: fields.iter().any(|field| field.has_hidden_parts),
             is_regular: AtomicBool::new(false),
             omitted: fields.iter().map(|_| OnceLock::new()).collect(),
-            has_undefined: AtomicBool::new(false),
             fields,
         }
     }

@@ -241,7 +241,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     #[inline]
     pub(crate) fn encode(&self, record: &T) -> Result<Encoded<'_>, Error> {
-        self.codec.encode(&self.catalog, &self.table, record)
+        self.codec.encode(&self.table, record)
     }
 
     /// Returns the position of a counter attribute.

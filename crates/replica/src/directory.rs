@@ -84,7 +84,7 @@ impl SnapshotMeta {
         bytes.extend(encode(&sources)?);
         // Only the main group knows the level.
         let default_copies = &self.machine.default_copies;
-        if self.machine.level >= FormatLevel::FAILOVER
+        if self.machine.level >= FormatLevel::LOSSES
             || self.machine.has_forgotten_members
             || default_copies.is_some()
         {

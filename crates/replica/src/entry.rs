@@ -184,7 +184,7 @@ pub(crate) struct ProposalHead {
     pub(crate) proposer: Proposer,
     pub(crate) number: u64,
     pub(crate) made_at: u64,
-    /// The [pipeline](mnemon_store::Precondition::pipeline) that precedes the body. Below format level 18 there is none,
+    /// The [pipeline](mnemon_store::Precondition::pipeline) that precedes the body. Entries of earlier releases have none,
     /// and all commits of the proposer count as one pipeline.
     #[serde(skip)]
     pub(crate) pipeline: Option<u64>,

@@ -101,7 +101,7 @@ impl RaftReplica {
         self.send_input(Input::Failover(FailoverInput::Granted(grant)));
     }
 
-    /// Below level 18: continues alone if the main group has excluded the only other voter.
+    /// Continues alone if the main group has excluded the only other voter.
     pub fn continue_without(&self, excluded: BTreeSet<u64>) {
         self.send_input(Input::Failover(FailoverInput::Excluded(excluded)));
     }

@@ -75,7 +75,7 @@ impl RaftReplica {
         self.shared.losses.borrow().0.clone()
     }
 
-    /// Records that tables have lost data, or may have. Needs [level 18](mnemon_control::FormatLevel::LOSSES).
+    /// Records that tables have lost data, or may have.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.

@@ -29,7 +29,7 @@ pub struct Placed {
     pub copies: Option<u16>,
     /// Whether the founding has been recorded.
     pub is_founded: bool,
-    /// The IDs of members excluded from voting; see [`crate::RaftReplica::exclude_member`].
+    /// The IDs of members that a recovery, or a failover of an earlier release, has excluded from voting.
     pub excluded: BTreeSet<u64>,
     /// How the replicas are stored. Snapshots append this field at the end of their metadata.
     #[serde(skip)]

@@ -389,7 +389,7 @@ impl RaftReplica {
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         let is_redefinition = matches!(body, Body::Guarded(GuardedChange::Redefine { .. }));
-        let pipeline = if is_redefinition { self.pipeline(SCHEMA_PIPELINE) } else { None };
+        let pipeline = is_redefinition.then_some(SCHEMA_PIPELINE);
         let answer = self.shared.queue_in_pipeline(made_at, pipeline, body)?;
         self.send_input(Input::CheckForWork);
         Ok(answer)
@@ -407,16 +407,6 @@ impl RaftReplica {
                 _ => Err(ended()),
             }
         }
-    }
-
-    /// Returns `id` if all members can decode it.
-    fn pipeline(&self, id: u64) -> Option<u64> {
-        let has_pipelines = &self.shared.has_pipelines;
-        if !has_pipelines.load(Ordering::Relaxed) {
-            let level = self.links.format_level().unwrap_or_else(|| self.shared.status.borrow().level);
-            has_pipelines.fetch_or(level >= FormatLevel::PIPELINES, Ordering::Relaxed);
-        }
-        has_pipelines.load(Ordering::Relaxed).then_some(id)
     }
 
     /// Like `propose_commit`, for one operation.
@@ -437,7 +427,7 @@ impl RaftReplica {
         given.lease.map_or(Ok(()), Lease::check)?;
         self.shared.check_disc_space(|| purpose_of([op]))?;
         let reservation = self.shared.reserve_for_op(copy, op)?;
-        let (pipeline, is_fill) = (self.pipeline(given.pipeline), given.lease.is_some());
+        let (pipeline, is_fill) = (Some(given.pipeline), given.lease.is_some());
         let body = EncodedBody::of_op(pipeline, is_fill, given.request.copied(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
         let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
@@ -460,7 +450,7 @@ impl RaftReplica {
         let named = |check: &Check<'_>| if let Check::Pipeline { id, .. } = check { Some(*id) } else { None };
         let pipeline = commit.checks.iter().find_map(named).unwrap_or(0);
         commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. } | Check::Pipeline { .. }));
-        self.submit(made_at, self.pipeline(pipeline), &Body::Commit(commit))
+        self.submit(made_at, Some(pipeline), &Body::Commit(commit))
     }
 
     pub(crate) fn submit(

@@ -73,7 +73,7 @@ pub enum RegistryChange {
         /// The replica's member ID.
         member: u64,
     },
-    /// Like `Fence`, but also releases the excluded members. Used only below format level 13.
+    /// Like `Fence`, but also releases the excluded members. Occurs only in logs of earlier versions.
     FenceAndRelease {
         /// As for `Fence`.
         generation: u64,

@@ -39,8 +39,6 @@ pub(crate) struct Shared {
     applied: AtomicU64,
     /// Whether `refusal` is set. Checking this first avoids its lock.
     pub(crate) is_full: AtomicBool,
-    /// Whether the cluster is known to have reached [`FormatLevel::PIPELINES`](mnemon_control::FormatLevel::PIPELINES).
-    pub(crate) has_pipelines: AtomicBool,
     pub(crate) refusal: Mutex<Option<Refusal>>,
     /// The error that keeps this member, in any role, from extending its log or installing a snapshot.
     pub(crate) allocation_failure: Mutex<Option<String>>,
@@ -98,7 +96,6 @@ impl Shared {
             stall: Stall::default(),
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
-            has_pipelines: AtomicBool::new(false),
             refusal: Mutex::default(),
             allocation_failure: Mutex::default(),
             last: Mutex::default(),
@@ -147,7 +144,7 @@ impl Shared {
     }
 
     pub(crate) fn publish_status(&self, status: Status) {
-        if status.level >= mnemon_control::FormatLevel::ROW_PIECES {
+        if status.level >= mnemon_control::FormatLevel::SAFE_DEFAULTS {
             self.store.limits().allow_pieces(true);
         }
         if self.leader.swap(status.leader.unwrap_or(0), Ordering::Relaxed) > 0 && status.leader.is_none() {

@@ -25,9 +25,9 @@ pub enum Failure {
     Unknown,
     /// Nothing was applied, because the command needs several groups. Sent only in reply to a tracked call.
     CrossGroup,
-    /// Nothing was applied, because the node lacks the script with this digest. Sent from format level 18 on.
+    /// Nothing was applied, because the node lacks the script with this digest.
     NoScript,
-    /// Nothing was applied, because other writers kept interfering. Sent from format level 18 on.
+    /// Nothing was applied, because other writers kept interfering.
     Aborted,
     /// Nothing was applied, because memory is short. Other nodes receive it as an ordinary error.
     #[serde(skip)]
@@ -79,10 +79,6 @@ pub(crate) fn unavailability(
     Some(match rejected {
         Rejected::NoTable if has_moved() => TableError::Transforming(table),
         Rejected::Unsupported if was_partitioned() => TableError::Transforming(table),
-        // The format level is too low for field expiry, and the fields must not be written without it.
-        Rejected::Unsupported if command.family == Family::Hash => {
-            return context.database.check_field_expiry().err();
-        }
         Rejected::NoTable | Rejected::Unsupported => return None,
         Rejected::Loading => TableError::Loading { table, percent: 0 },
         Rejected::Locked | Rejected::NoReplica | Rejected::StaleSchema => TableError::Transforming(table),

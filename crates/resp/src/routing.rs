@@ -65,11 +65,7 @@ pub(crate) struct Routed {
 impl Routed {
     pub(crate) fn new(caller: Caller, command: &'static Command, args: Args<'_>) -> Self {
         // A script's source may be hundreds of times longer than its call, so it is sent only on demand.
-        let (command, args) = match caller.host.catalog.has_batches() {
-            true => (command, args.to_buf()),
-            false => with_script_source(&caller.host, command, args),
-        };
-        Self { caller, command, args, needs_first_replica: false }
+        Self { caller, command, args: args.to_buf(), needs_first_replica: false }
     }
 
     /// Runs the command on the replica that all nodes choose first, which has the queue of blocked clients.

@@ -34,7 +34,7 @@ pub struct SentinelSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SentinelView {
     /// The nodes that answer, including this one, with their ordinary RESP ports and their
-    /// [reports](Host::sentinel_report). Below format level 18, the reports are empty.
+    /// [reports](Host::sentinel_report).
     pub nodes: Vec<(ClusterNode, Vec<u8>)>,
     /// The IDs of the members that do not answer.
     pub absent: Vec<String>,

@@ -115,7 +115,7 @@ impl Fault {
     pub(crate) fn limited(&self, cluster: &Cluster) -> Self {
         let is_too_much = match self {
             Self::WipedDisk => !(cluster.is_at_rest() && can_lose_a_node(cluster)),
-            // Older levels delete a replica before it has been replaced.
+            // Below level 19, a node gives up a damaged replica before it has been replaced.
             Self::FlippedBit { .. } => cluster.scenario.settings.start_on_old_version,
             _ => false,
         };

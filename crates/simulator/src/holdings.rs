@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::Row;
 use mnemon_table::Catalog;
 use mnemon_term::Term;
@@ -48,10 +47,7 @@ pub(crate) fn rows_in_memory(cluster: &Cluster, table: &Table) -> BTreeSet<Strin
     let inserts =
         Vec::from_iter(calls.iter().filter(|call| call.table == table.name && call.action == Action::Insert));
     for (node, catalog) in &catalogs {
-        // At older levels, an excluded replica is deleted before it has been replaced.
-        if catalog.router().format_level() < Some(FormatLevel::FAILOVER.0)
-            || cluster.nodes[*node].may_be_removed.get()
-        {
+        if cluster.nodes[*node].may_be_removed.get() {
             continue;
         }
         for replica in replicas(catalog, table) {

@@ -60,7 +60,7 @@ pub struct Settings {
     pub start_together: bool,
     /// Whether every node creates tables while it starts, as an embedding program does.
     pub create_at_start: bool,
-    /// Whether the nodes support only the oldest format level, until a rolling restart upgrades them.
+    /// Whether the nodes support only format level 18, until a rolling restart upgrades them.
     #[serde(default)]
     pub start_on_old_version: bool,
     /// The number of slots for replica groups after which the cluster returns to the first free one.

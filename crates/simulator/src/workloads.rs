@@ -152,7 +152,6 @@ impl TableClient {
     /// Checks that a node which must know the table has not returned a permanent error for a valid call.
     fn check_refusal(&self, workload: Workload, failure: &Failure) {
         let spans_groups = matches!(workload, Workload::Bank | Workload::SpreadLists)
-            && !self.cluster.scenario.settings.start_on_old_version
             && self.cluster.tables.iter().all(|table| table.drops.get() == 0);
         let what = match failure.code.as_str() {
             "NOTABLE" => "denied that the table exists",

@@ -103,12 +103,6 @@ impl TableVersion {
     /// `Refused` for the first operation that is invalid for the stored value; otherwise as
     /// [`TableVersion::write_all`].
     pub async fn submit_all(&self, ops: Vec<Op<'_>>) -> Result<u64, TableError> {
-        if ops
-            .iter()
-            .any(|op| matches!(op, Op::PutCollection { collection, .. } if collection.has_field_expiry()))
-        {
-            self.require_field_expiry().await?;
-        }
         let schema_epoch = self.schema_epoch();
         self.check_accepts_writes()?;
         self.submit_checked(schema_epoch, ops, true).await

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use mnemon_control::FormatLevel;
 use mnemon_store::{Kind, Row, Snapshot};
 
 use crate::boxed::Boxed;
@@ -15,7 +14,7 @@ use crate::error::TableError;
 use crate::local::LocalRef;
 use crate::local::matching_rows::MatchingRows;
 use crate::object::{Object, first_object, objects};
-use crate::query::{Access, Query};
+use crate::query::Query;
 use crate::router::Destination;
 use crate::router::remote::{Read, Request};
 use crate::router::row_stream::{RowStream, SNAPSHOT_TTL_MS};
@@ -79,12 +78,6 @@ impl RecordScan {
         let rows = transaction.read_snapshot(table, |rows, _| MatchingRows::new(rows, query.clone()))?;
         let source = Some(Source::Transaction(transaction.clone(), rows));
         Ok(Some(Self { source, ..Self::matching(table.clone(), query.clone()) }))
-    }
-
-    /// Whether older nodes would send all rows for a query that can use the key or an index.
-    pub(crate) fn would_ignore_indexes(table: &Table, query: &Query) -> Result<bool, TableError> {
-        let is_old = table.is_remote() && !table.router.has_level(FormatLevel::SEARCH_STREAMS);
-        Ok(is_old && table.explain_query(query)?.access != Access::Scan)
     }
 
     /// Opens the first snapshots, unless that has happened.

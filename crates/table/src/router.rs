@@ -203,7 +203,8 @@ impl Router {
     }
 
     /// The other members of the cluster by name, each with its peer if it is reachable.
-    pub(crate) fn other_members(&self) -> Vec<(String, Option<Peer>)> {
+    #[must_use]
+    pub fn other_members(&self) -> Vec<(String, Option<Peer>)> {
         let Some((cluster, transport)) = self.cluster().zip(self.transport()) else { return Vec::new() };
         let reachable = transport.replicas(MAIN);
         let others = cluster.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
@@ -211,11 +212,10 @@ impl Router {
         others.map(|(name, node)| (name, peer(node))).collect()
     }
 
-    /// The other reachable members, if they accept [`Protocol::Scripts`].
+    /// The other reachable members, for requests of [`Protocol::Scripts`].
     #[must_use]
     pub fn peers_for_scripts(&self) -> Vec<Peer> {
-        let members = self.has_level(FormatLevel::SHARED_SCRIPTS).then(|| self.other_members());
-        members.into_iter().flatten().filter_map(|(_, peer)| peer).collect()
+        self.other_members().into_iter().filter_map(|(_, peer)| peer).collect()
     }
 
     /// Runs a request, and returns each of its calls with its last reply.

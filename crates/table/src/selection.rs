@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::{IndexId, Row, StoreError, Value};
 use mnemon_term::{RecordRef, Term};
 
@@ -46,8 +45,7 @@ pub(crate) async fn select_elsewhere(table: &TableVersion, query: &Query) -> Res
         Ok(found) => return complete(&table.current(), query, found),
         Err(cause) => cause,
     };
-    let is_widened = query.is_widened(table.router.has_level(FormatLevel::COLLATIONS));
-    let Some(catalog) = table.router.catalog().filter(|_| is_widened && !cause.is_retryable()) else {
+    let Some(catalog) = table.router.catalog().filter(|_| query.is_widened() && !cause.is_retryable()) else {
         return Err(cause);
     };
     // The reply may have been too large only because of records that the query does not want.
@@ -111,11 +109,7 @@ pub(crate) fn request(table: &TableVersion, query: &Query) -> Result<Read, Table
 
 /// The query of a [`request`].
 pub(crate) fn portable(table: &TableVersion, query: &Query) -> Result<Query, TableError> {
-    Ok(if query.is_plain() {
-        query.clone()
-    } else {
-        query.adapted_to(&table.schema())?.portable(table.router.has_level(FormatLevel::COLLATIONS))
-    })
+    Ok(if query.is_plain() { query.clone() } else { query.adapted_to(&table.schema())?.portable() })
 }
 
 /// Applies the parts of a query that [`request`] had to leave out, and merges the sorted records of partitions.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::{Kind, Row};
 use mnemon_term::Term;
 
@@ -84,7 +83,7 @@ impl Table {
     /// The result is empty only at the end of the table.
     ///
     /// # Errors
-    /// `NoTable`, `NoQuorum`, `NeedsUpgrade`.
+    /// `NoTable`, `NoQuorum`.
     pub fn records_after<'f>(&'f self, mut key: Option<&'f Term>, count: usize) -> Boxed<'f, Vec<Object>> {
         Box::pin(async move {
             let table: &TableVersion = self;
@@ -96,7 +95,6 @@ impl Table {
             {
                 return found;
             }
-            table.router.require_level(FormatLevel::RECORD_PAGES).await?;
             let first = table.partitions().zip(key).map_or(0, |(of, key)| of.of_key_bytes(&table.key(key)));
             for to in table.destinations().into_iter().skip(first) {
                 let request = Request::RecordsAfter(key.take().cloned().into_iter().collect(), count);

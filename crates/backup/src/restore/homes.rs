@@ -48,7 +48,7 @@ impl Homes {
         let reader = open()?;
         let mut replicated = reader.header().meta.tables.clone();
         replicated.retain(|label| node_of_label(label).is_none());
-        let (tables, others) = (local_tables(reader)?, OtherNode::all(catalog).await?);
+        let (tables, others) = (local_tables(reader)?, OtherNode::all(catalog));
         for (label, is_used) in tables.iter().filter(|(label, _)| plan.mode_of(label) != Mode::Skip) {
             let (node, name) = (node_of_label(label).unwrap_or_default(), table_of_label(label));
             // A local table can hide a replicated one, so a backup can contain both.

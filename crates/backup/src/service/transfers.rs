@@ -99,7 +99,7 @@ impl Backups {
             .filter(|backup| backup.name == name)
             .max_by_key(|backup| backup.created_ms)?
             .location?;
-        OtherNode::all(&self.catalog).await.ok()?.into_iter().find(|node| node.name == location)
+        OtherNode::all(&self.catalog).into_iter().find(|node| node.name == location)
     }
 }
 

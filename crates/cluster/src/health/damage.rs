@@ -181,7 +181,7 @@ impl Health {
     }
 
     async fn announce_damage(&self, main: &RaftReplica, report: DamageReport) {
-        if main.status().borrow().level >= FormatLevel::DAMAGE_REPORTS {
+        if main.status().borrow().level >= FormatLevel::SAFE_DEFAULTS {
             self.peers.broadcast(&Request::Damaged(report), REPORT_EVERY).await;
         }
     }

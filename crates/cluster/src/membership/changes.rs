@@ -87,7 +87,7 @@ pub(crate) async fn renew(main: &GroupCopy, catalog: &Catalog, node: u128, after
     if let Err(cause) = main.member.read().await {
         return Reply::Later(cause.to_string());
     }
-    if main.member.status().borrow().level < FormatLevel::DAMAGE_REPORTS {
+    if main.member.status().borrow().level < FormatLevel::SAFE_DEFAULTS {
         return Reply::Refused("the cluster's format level is too low".to_owned());
     }
     let find = |now: &Status| now.members.iter().find(|member| member.node == node).cloned();

@@ -2,6 +2,10 @@
 //!
 //! Members announce their level on request instead of in the log, because older ones could not read such an entry.
 //! Once a node has applied a level, its links refuse nodes that do not support it.
+//!
+//! A new cluster, or one that an earlier release has stored, starts below [`FormatLevel::OLDEST`]. No node that lacks
+//! that level can connect, so the leader raises it without asking the other members. Until then, a node does not
+//! finish its start, and runs no task that changes groups or tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +20,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{State, announce};
-use crate::error::Error;
 use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, decode, encode};
 
@@ -24,13 +27,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The highest level that this node announces, given its `max_format_level` setting.
-pub(crate) fn highest_level(setting: Option<u16>) -> Result<FormatLevel, Error> {
+pub(crate) fn highest_level(setting: Option<u16>) -> FormatLevel {
     let level = setting.map_or(FormatLevel::NEWEST, FormatLevel).min(FormatLevel::NEWEST);
-    if level < FormatLevel::OLDEST {
-        let oldest = FormatLevel::OLDEST;
-        return Err(Error::Cluster(format!("max_format_level is {level}, but must be at least {oldest}")));
-    }
-    Ok(level)
+    debug_assert!(level >= FormatLevel::OLDEST, "the settings are checked before the start");
+    level
 }
 
 /// Applies the committed level to the links, and raises it on the leader. Stops the node if it does not support it.
@@ -47,10 +47,7 @@ pub(crate) async fn follow(peers: Arc<Peers>, main: Arc<RaftReplica>, state: wat
             );
             return announce(&state, State::Removed(cause));
         }
-        peers.links().set_levels(level.0, highest.0);
-        if level >= FormatLevel::DATA_CONNECTIONS {
-            peers.links().allow_data_connections();
-        }
+        peers.links().set_levels(level.max(FormatLevel::OLDEST).0, highest.0);
         let may_raise = level < highest && main.is_leader();
         if may_raise && let Err(cause) = raise(&peers, &main).await {
             tracing::debug!(%cause, "could not raise the format level; will retry");
@@ -61,6 +58,16 @@ pub(crate) async fn follow(peers: Arc<Peers>, main: Arc<RaftReplica>, state: wat
             },
             () = tokio::time::sleep(RAISE_INTERVAL), if may_raise => {}
         }
+    }
+}
+
+/// Waits until the cluster is at a level at which this version runs. Returns `false` if the replica ends first.
+pub(crate) async fn await_oldest(main: &RaftReplica) -> bool {
+    let mut status = main.status();
+    tokio::select! {
+        biased;
+        is_reached = async { status.wait_for(|now| now.level >= FormatLevel::OLDEST).await.is_ok() } => is_reached,
+        _ = main.ended() => false,
     }
 }
 
@@ -92,7 +99,7 @@ async fn raise(peers: &Arc<Peers>, main: &RaftReplica) -> Result<BTreeMap<String
     let now = main.status().borrow().clone();
     let ask = |Member { node, name, .. }| {
         let peers = peers.clone();
-        async move { (name, announced_level(&peers, NodeId(node)).await.unwrap_or(now.level)) }
+        async move { (name, supported_level(&peers, NodeId(node), now.level).await) }
     };
     let levels = BTreeMap::from_iter(JoinSet::from_iter(now.members.into_iter().map(ask)).join_all().await);
     if let Some(&level) = levels.values().min().filter(|lowest| **lowest > now.level) {
@@ -102,11 +109,14 @@ async fn raise(peers: &Arc<Peers>, main: &RaftReplica) -> Result<BTreeMap<String
     Ok(levels)
 }
 
-/// Returns `None` if the node is unreachable, or too old to know the request.
-async fn announced_level(peers: &Peers, node: NodeId) -> Option<FormatLevel> {
+/// The highest level that a member of a cluster at level `current` is known to support.
+async fn supported_level(peers: &Peers, node: NodeId, current: FormatLevel) -> FormatLevel {
     if node == peers.own() {
-        return Some(peers.highest_level);
+        return peers.highest_level;
     }
-    let reply = peers.links().call(node, encode(&Request::FormatLevel), REPLY_TIMEOUT).await.ok()?;
-    if let Reply::FormatLevel(level) = decode(&reply)? { Some(level) } else { None }
+    if current < FormatLevel::OLDEST {
+        return FormatLevel::OLDEST;
+    }
+    let reply = peers.links().call(node, encode(&Request::FormatLevel), REPLY_TIMEOUT).await;
+    if let Some(Reply::FormatLevel(level)) = reply.ok().as_deref().and_then(decode) { level } else { current }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared};
+use mnemon_control::FormatLevel;
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::ClusterError;
 use mnemon_replica::{
@@ -21,7 +22,7 @@ use super::founding::is_founder;
 use super::outdated::OUTDATED;
 use super::rejoining::FormerCluster;
 use super::renewal::{DAMAGED, MEMBERS, has_file};
-use super::{State, announce, hash_seed};
+use super::{State, announce, format_level, hash_seed};
 use crate::eventual::EventualReplicas;
 use crate::health::Health;
 use crate::network::addresses::Announcer;
@@ -36,6 +37,8 @@ use crate::services::dispatcher::Dispatcher;
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// Delay between attempts to enter the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const LOADING: &str = "the replicated tables are still loading";
 
 /// The state needed to enter the cluster.
 pub(crate) struct Entering {
@@ -348,7 +351,7 @@ impl Entering {
         blocking(move || opening.start()).await?;
         catalog.write_directory().release_held_databases();
         self.give.send_replace(Some(member.clone()));
-        announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
+        announce(&self.state_sender, State::Entering(LOADING.to_owned()));
         self.catch_up(&member).await;
         // Any proposal records this run's start number, by which the other members recognise an older directory.
         // It is queued at once, and needs no task to await it.
@@ -413,6 +416,13 @@ impl Entering {
         };
         if !is_there {
             return;
+        }
+        if member.status().borrow().level < FormatLevel::OLDEST {
+            let cause =
+                format!("waiting for the leader to raise the format level to {}", FormatLevel::OLDEST);
+            announce(&self.state_sender, State::Entering(cause));
+            format_level::await_oldest(member).await;
+            announce(&self.state_sender, State::Entering(LOADING.to_owned()));
         }
         let (mut status, own) = (member.status(), member.membership().member);
         // Until this node votes, the cluster may be unable to tolerate the loss of another node.

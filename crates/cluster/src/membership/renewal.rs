@@ -209,7 +209,7 @@ impl Entering {
         let (peer, reply) =
             self.peers.links().call_address(address, encode(&Request::FormatLevel), REPLY_WITHIN).await?;
         let is_enough =
-            |level: FormatLevel| level.min(self.peers.highest_level) >= FormatLevel::DAMAGE_REPORTS;
+            |level: FormatLevel| level.min(self.peers.highest_level) >= FormatLevel::SAFE_DEFAULTS;
         Ok((peer.name, matches!(decode(&reply), Some(Reply::FormatLevel(level)) if is_enough(level))))
     }
 
@@ -244,7 +244,7 @@ impl Entering {
             }
             _ => Ok(Err(format!(
                 "replacing it needs format level {}; upgrade the other nodes and remove `max_format_level`",
-                FormatLevel::DAMAGE_REPORTS
+                FormatLevel::SAFE_DEFAULTS
             ))),
         }
     }

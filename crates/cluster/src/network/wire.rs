@@ -86,21 +86,21 @@ pub(crate) enum Request {
     FormatLevel,
     /// Level 18: the sender is overloaded.
     Overloaded,
-    /// Return the port for Sentinel clients. Older versions reject this.
+    /// No longer sent. It keeps the positions of the later variants.
     SentinelPort,
     /// Level 18: the sender is running its job to leave.
     LeaveStarted,
-    /// Make the sender a learner of a group with two voters, because it is about to stop. Older versions reject this.
+    /// Make the sender a learner of a group with two voters, because it is about to stop.
     DemoteSender { group: u32 },
-    /// Report whether any of these nodes has a connection to the receiver. Older versions reject this.
+    /// Report whether any of these nodes has a connection to the receiver.
     Hears(Vec<u128>),
     /// Level 18: the sender is about to close its replicas.
     Closing,
     /// Level 18: the sender's disk has stalled.
     Stalled,
-    /// Make the sender the leader of a group, if it has caught up. Sent from format level 18 on.
+    /// Make the sender the leader of a group, if it has caught up.
     HandOver { group: u32 },
-    /// Like `SentinelPort`, with the server's report. Sent from format level 18 on.
+    /// Return the port for Sentinel clients, with the server's report.
     SentinelReport,
     /// Level 18: the sender is about to close its connections.
     Disconnecting,

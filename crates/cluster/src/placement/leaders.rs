@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use parking_lot::RwLock;
@@ -78,9 +77,6 @@ impl LeaderBalancer {
         let mut fit_since = BTreeMap::<u32, Instant>::new();
         loop {
             sleep(CHECK_EVERY).await;
-            if main.status().borrow().level < FormatLevel::PREFERRED_LEADERS {
-                continue;
-            }
             let placed = main.groups().borrow().clone();
             let leaders = spread(&self.groups_with_partitions(&placed));
             let own =

@@ -2,7 +2,6 @@
 //!
 //! The main group's state machine assigns these replicas without knowing which nodes are up, so its leader corrects it.
 
-use mnemon_control::FormatLevel;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::{Group as _, StoreError};
@@ -13,10 +12,7 @@ use crate::network::node_state::Duty;
 impl Balancer {
     /// Substitutes at most one node in each group, if this node leads the main group.
     pub(super) async fn substitute_absent_nodes(&self, main: &RaftReplica) -> Result<(), StoreError> {
-        if !main.is_leader()
-            || main.status().borrow().level < FormatLevel::FAILOVER
-            || self.controller.peers.absent().is_empty()
-        {
+        if !main.is_leader() || self.controller.peers.absent().is_empty() {
             return Ok(());
         }
         let groups = main.groups().borrow().clone();

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_api::Alarm;
-use mnemon_control::FormatLevel;
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::{Grant, Placed, RaftReplica, Status};
@@ -26,10 +25,6 @@ const ELECTION_WITHIN_MS: u64 = 2_000;
 /// A sync that takes longer than this may be the reason why they have not.
 const SYNC_WITHIN: Duration = Duration::from_secs(1);
 
-fn has_grants(main: &RaftReplica) -> bool {
-    main.status().borrow().level >= FormatLevel::FAILOVER
-}
-
 /// The grant that a replica can ask for, if it is one of two voters.
 async fn possible_grant(copy: &GroupCopy) -> Option<Grant> {
     let state = copy.member.voter_state().await.filter(|state| state.is_one_of_two)?;
@@ -49,8 +44,8 @@ impl GroupController {
         let (group, own) = (copy.links.group(), copy.member.membership().member);
         let Some(other) = now.other_voter(own) else { return Ok(()) };
         let Some(leaderless_ms) = copy.member.without_leader_ms() else { return Ok(()) };
-        // A connected voter may be loading, or its disk may hang. An exclusion would discard its rows.
-        let is_stuck = has_grants(main) && leaderless_ms >= ELECTION_WITHIN_MS;
+        // A connected voter may be loading, or its disk may hang.
+        let is_stuck = leaderless_ms >= ELECTION_WITHIN_MS;
         let is_gone = is_stuck || !copy.links.is_connected(other);
         // If this node's own disk hangs, its grant would block the other voter.
         let is_stalled = copy.links.is_connected(other) && volume::current().stalled_for() >= SYNC_WITHIN;
@@ -65,8 +60,6 @@ impl GroupController {
             copy.member.continue_without(placed.excluded.clone());
         } else if placed.failover.grant == Some(grant) {
             copy.member.continue_alone(grant);
-        } else if !has_grants(main) {
-            main.exclude_member(group, other, own).await.map_err(|cause| cause.to_string())?;
         } else if placed.failover.is_current(own, grant.last_entry) {
             main.request_grant(group, grant).await.map_err(|cause| cause.to_string())?;
         }
@@ -159,7 +152,7 @@ pub(crate) async fn demote_stopping_voter(main: &RaftReplica, copy: &GroupCopy, 
         status.wait_for(|now| now.voters == [own]).await.ok().map(drop)
     };
     // Two nodes that stop together both stay current, so that either can start without the other.
-    let may_continue = has_grants(main) && !peers.is_stopping(peers.own());
+    let may_continue = !peers.is_stopping(peers.own());
     if may_continue && timeout(HAND_OVER_WITHIN, demotion).await == Ok(Some(())) {
         return Reply::Taken;
     }

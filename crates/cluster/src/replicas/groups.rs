@@ -75,6 +75,7 @@ impl GroupController {
     /// The next group in a slot waits for the worker of the last, because their tables have the same IDs.
     /// Killing this task does not interrupt a worker, whose steps are not safe to cancel.
     pub(crate) async fn keep(self, main: Arc<RaftReplica>, workers: Arc<Workers>) {
+        debug_assert!(main.status().borrow().level >= mnemon_control::FormatLevel::OLDEST);
         let mut groups = main.groups();
         loop {
             for group in groups.borrow_and_update().keys().copied() {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use mnemon_api::{Alarm, Failure, Severity};
-use mnemon_control::FormatLevel;
 use mnemon_disc::volume;
 use mnemon_replica::{Loss, LossCause, RaftReplica};
 use mnemon_table::Catalog;
@@ -42,7 +41,7 @@ pub(crate) async fn record_loss(
     parts: impl IntoIterator<Item = String>,
 ) -> Result<(), String> {
     let tables = whole_tables(catalog, parts);
-    if tables.is_empty() || main.status().borrow().level < FormatLevel::LOSSES {
+    if tables.is_empty() {
         return Ok(());
     }
     main.record_loss(cause, tables).await.map_err(|cause| cause.to_string())

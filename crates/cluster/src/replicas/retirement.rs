@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_disc::volume;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::{Group as _, Replica as _};
@@ -35,7 +34,6 @@ const MAX_REMOVED_MEMBERS: usize = 4;
 impl GroupController {
     /// Runs until the node stops.
     pub(crate) async fn retire_unused(self, main: Arc<RaftReplica>) {
-        drop(main.status().wait_for(|now| now.level >= FormatLevel::RETIREMENT).await);
         while let Err(cause) = self.delete_leftovers(&main).await {
             tracing::debug!(cause, "cannot delete the files of retired groups; retrying");
             sleep(CHECK_EVERY).await;

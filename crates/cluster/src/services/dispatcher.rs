@@ -92,9 +92,7 @@ impl Handler for Dispatcher {
                 Some(Request::ClientPort) => {
                     Reply::ClientPort(services.clients().and_then(|server| server.cluster_port()))
                 }
-                Some(request @ (Request::SentinelPort | Request::SentinelReport)) => {
-                    sentinel::answer(services, &request)
-                }
+                Some(Request::SentinelReport) => sentinel::answer(services),
                 Some(Request::Subscribers(report)) => {
                     subscribers::receive(&services.pubsub, from.node, &report)
                 }
@@ -296,7 +294,7 @@ async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>, lev
     };
     match mnemon_platform::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
         Ok(Ok(())) => Reply::Taken,
-        Ok(Err(cause)) if cause.is_disc_full() && level >= FormatLevel::SNAPSHOT_OFFERS => {
+        Ok(Err(cause)) if cause.is_disc_full() && level >= FormatLevel::SAFE_DEFAULTS => {
             Reply::Shortage(Shortage::Space(None))
         }
         Ok(Err(cause)) => Reply::Refused(cause.to_string()),

@@ -4,9 +4,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon_control::FormatLevel;
 use mnemon_links::NodeId;
-use mnemon_table::ClusterView as _;
 use tokio::time::{sleep, timeout};
 
 use super::Services;
@@ -32,10 +30,7 @@ pub(crate) async fn watch(tables: Weak<ClusterTables>) {
 
 async fn look(tables: &ClusterTables) -> SentinelNodes {
     let (controller, members) = (&tables.controller, tables.controller.copies.members());
-    let has_reports = tables.format_level() >= FormatLevel::SENTINEL_REPORTS;
-    let request = if has_reports { Request::SentinelReport } else { Request::SentinelPort };
-    let asking =
-        join_all(members.iter().map(|member| ask(&controller.services, NodeId(member.node), &request)));
+    let asking = join_all(members.iter().map(|member| ask(&controller.services, NodeId(member.node))));
     let (replies, read) =
         tokio::join!(asking, timeout(ANSWER_WITHIN, controller.catalog.router().catch_up_on_tables()));
     // A read also fails during an election, and the voters may be a minority of the members.
@@ -45,29 +40,22 @@ async fn look(tables: &ClusterTables) -> SentinelNodes {
         .zip(replies)
         .partition(|(member, reply)| reply.is_some() && !controller.peers.is_stopping(NodeId(member.node)));
     let running = running.into_iter().filter_map(|(member, reply)| {
-        let (port, report) = match reply? {
-            Reply::ClientPort(port) => (port?, Vec::new()),
-            Reply::SentinelReport(report) => report.map(|(port, report)| (port, report.into_vec()))?,
-            _ => return None,
-        };
-        Some((client_address(member, port, controller.peers.own()), report))
+        let Reply::SentinelReport(Some((port, report))) = reply? else { return None };
+        Some((client_address(member, port, controller.peers.own()), report.into_vec()))
     });
     let absent = absent.into_iter().map(|(member, _)| member.node).collect();
     SentinelNodes { running: running.collect(), absent, is_cut_off }
 }
 
-async fn ask(services: &Services, node: NodeId, request: &Request) -> Option<Reply> {
+async fn ask(services: &Services, node: NodeId) -> Option<Reply> {
     if node == services.peers.own() {
-        return Some(answer(services, request));
+        return Some(answer(services));
     }
-    decode(&services.peers.links().call(node, encode(request), ANSWER_WITHIN).await.ok()?)
+    decode(&services.peers.links().call(node, encode(&Request::SentinelReport), ANSWER_WITHIN).await.ok()?)
 }
 
-/// Replies to [`Request::SentinelReport`] or [`Request::SentinelPort`].
-pub(crate) fn answer(services: &Services, request: &Request) -> Reply {
+/// Replies to [`Request::SentinelReport`] .
+pub(crate) fn answer(services: &Services) -> Reply {
     let report = services.clients().and_then(|server| server.sentinel_report());
-    match request {
-        Request::SentinelReport => Reply::SentinelReport(report.map(|(port, report)| (port, report.into()))),
-        _ => Reply::ClientPort(report.map(|(port, _)| port)),
-    }
+    Reply::SentinelReport(report.map(|(port, report)| (port, report.into())))
 }

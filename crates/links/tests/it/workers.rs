@@ -24,8 +24,8 @@ fn runtime(name: &str) -> Runtime {
     Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build().expect("it starts")
 }
 
-/// The threads that serve the keys 0 to 3, before and after the caller may open data connections.
-fn threads(callers: &[Runtime], servers: &[Runtime]) -> [String; 2] {
+/// The threads that serve the keys 0 to 3.
+fn threads(callers: &[Runtime], servers: &[Runtime]) -> String {
     runtime("main").block_on(async {
         let start = async |node, workers: &[Runtime]| {
             let links = Links::bind(config(node, Some("cobalt"))).await.expect("the node starts");
@@ -35,27 +35,22 @@ fn threads(callers: &[Runtime], servers: &[Runtime]) -> [String; 2] {
         };
         let (one, two) = (start(1, callers).await, start(2, servers).await);
         one.know(NodeId(2), &two.local_addr().to_string());
-        let mut names = [Vec::new(), Vec::new()];
-        for names in &mut names {
-            for key in 0..4 {
-                let name = one
-                    .call_on(NodeId(2), Class::Data(key), Vec::new(), TEST_TIMEOUT)
-                    .await
-                    .expect("it replies");
-                names.push(String::from_utf8_lossy(&name).into_owned());
-            }
-            one.allow_data_connections();
+        let mut names = Vec::new();
+        for key in 0..4 {
+            let name =
+                one.call_on(NodeId(2), Class::Data(key), Vec::new(), TEST_TIMEOUT).await.expect("it replies");
+            names.push(String::from_utf8_lossy(&name).into_owned());
         }
         tokio::join!(one.shutdown(), two.shutdown());
-        names.map(|names| names.join(" "))
+        names.join(" ")
     })
 }
 
 #[test]
 fn a_request_is_served_by_the_worker_of_its_key() {
     let (workers, shared) = (["a", "b", "c"].map(runtime), "main main main main");
-    assert_eq!(threads(&workers, &workers), [shared, "a b c a"]);
-    assert_eq!(threads(&workers, &workers[..2]), [shared, "a b a a"]);
-    assert_eq!(threads(&workers, &[]), [shared, shared]);
-    assert_eq!(threads(&[], &workers), [shared, shared]);
+    assert_eq!(threads(&workers, &workers), "a b c a");
+    assert_eq!(threads(&workers, &workers[..2]), "a b a a");
+    assert_eq!(threads(&workers, &[]), shared);
+    assert_eq!(threads(&[], &workers), shared);
 }

@@ -27,22 +27,6 @@ impl Layout {
         if is_regular { serialized.arrange(&Some) } else { serialized.arrange_and_check() }
     }
 
-    /// Whether a record that was written may hold [`UNDEFINED`].
-    #[inline]
-    pub(crate) fn has_undefined(&self) -> bool {
-        self.has_undefined.load(Relaxed)
-    }
-
-    /// Replaces [`UNDEFINED`] with `nil`, as which older versions store and read every omitted field.
-    #[cold]
-    pub(crate) fn without_undefined(&self, record: &Record) -> Result<Record> {
-        let is_used = |source: &Source| matches!(source, Source::Field(field) if self.omitted[*field].get() == Some(&UNDEFINED));
-        let attributes = record.as_ref().iter().zip(&self.sources).map(|(value, source)| {
-            if is_used(source) && value.exact_eq(UNDEFINED.view()) { TermRef::NIL } else { value }
-        });
-        Record::new(attributes)
-    }
-
     /// Decodes a record and encodes it again.
     pub(crate) fn recode<T: Serialize + DeserializeOwned>(&self, record: RecordRef<'_>) -> Result<Record> {
         self.write(&self.read::<T>(record, Some(to_record_with_notes))?)
@@ -160,7 +144,6 @@ impl Serialized<'_> {
             if let Some(position) = positions(field).filter(|position| self.notes.skipped.contains(position))
             {
                 let term = self.term_for_omitted((field, position), positions)?;
-                self.layout.has_undefined.fetch_or(term == UNDEFINED, Relaxed);
                 drop(omitted.set(term));
             }
         }

@@ -90,7 +90,7 @@ impl NodeBuilder {
     }
 
     /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
-    /// `docs/how-to/upgrading.md` in the repository. Default: the newest level.
+    /// `docs/how-to/upgrading.md` in the repository. It must be at least 18. Default: the newest level.
     pub fn max_format_level(self, level: u16) -> Self {
         Self(self.0.max_format_level(level))
     }

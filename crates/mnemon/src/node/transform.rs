@@ -115,7 +115,7 @@ impl Node {
         if is_done {
             return Table::of(self.catalog(), table, fields);
         }
-        let schema = collated::<New>(self.catalog(), reshaped::<New>(&old)?, &fields).await?;
+        let schema = collated::<New>(&reshaped::<New>(&old)?, &fields)?;
         rewrite(self.catalog(), old, schema, move |old| Ok(change(old))).await?;
         Table::of(self.catalog(), self.catalog().get(name)?, fields)
     }

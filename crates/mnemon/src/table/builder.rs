@@ -390,7 +390,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
         let (schema, Self { catalog, opens, options, declared_fields, .. }) = (self.definition(), self);
         Box::pin(async move {
             let fields = fields_of::<T>(declared_fields);
-            let schema = collated::<T>(&catalog, schema?, &fields).await?;
+            let schema = collated::<T>(&schema?, &fields)?;
             let name = schema.name().to_owned();
             let mut wait = TableWait::new(&name);
             loop {

@@ -61,7 +61,7 @@ where
     )
     .await
     {
-        Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
+        Err(refusal @ Error::Unsupported { .. }) => refusal,
         done => return done.map(drop),
     };
     let defaults: Option<Vec<_>> =

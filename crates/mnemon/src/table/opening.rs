@@ -188,17 +188,12 @@ async fn add_indexes(catalog: &Arc<Catalog>, definition: &Schema, table: &Schema
     Ok(())
 }
 
-/// Gives a schema the collations of the type's fields, unless the cluster's format level is too low.
-pub(crate) async fn collated<T: DeserializeOwned>(
-    catalog: &Catalog,
-    schema: Schema,
+/// Gives a schema the collations of the type's fields.
+pub(crate) fn collated<T: DeserializeOwned>(
+    schema: &Schema,
     fields: &Arc<[FieldInfo]>,
 ) -> Result<Schema, Error> {
-    let collated = Layout::new::<T>(&schema, fields.clone())?.collate(&schema);
-    // Asking also raises the level of a new cluster, which irregular fields may need for their first write.
-    let needs_level = collated.is_collated() || fields.iter().any(|field| field.is_irregular);
-    let is_allowed = !needs_level || catalog.admin().allows_collations(&schema).await?;
-    Ok(if is_allowed { collated } else { schema })
+    Ok(Layout::new::<T>(schema, fields.clone())?.collate(schema))
 }
 
 /// Gives the attributes of `schema` from position `first` on the collations that they have in a definition.

@@ -16,12 +16,11 @@ impl<T> Table<T> {
     /// of Mnemon has created the table, or if the order of a type has changed. Searches then give the right results by
     /// scanning, and [`differences`](Self::differences) lists [`Setting::Order`].
     ///
-    /// Rebuilding the key copies the table as a migration does, and may move records to other partitions. Older versions
-    /// of Mnemon cannot open a rebuilt table.
+    /// Rebuilding the key copies the table as a migration does, and may move records to other partitions.
     ///
     /// # Errors
     /// The table is unchanged after these: [`Error::BadRecord`] or [`Error::Duplicate`] if two keys or unique values are
-    /// equal in Rust, such as the decimals 1.5 and 1.50; [`Error::NeedsUpgrade`] below format level 18;
+    /// equal in Rust, such as the decimals 1.5 and 1.50;
     /// [`Error::Unsupported`] for the key of an eventual table; [`Error::Transforming`] during another change.
     #[doc(alias = "reindex")]
     pub async fn rebuild(&self) -> Result<(), Error> {

@@ -260,11 +260,9 @@ fn merge_and_write<'w>(
     encoded: &'w Encoded<'_>,
     ttl_ms: Option<u64>,
 ) -> BoxFuture<'w, Result<(), Error>> {
-    // A transaction cannot read an eventual table, and an older node would ignore its time to live.
+    // A transaction cannot read an eventual table.
     let is_strong = table.schema().consistency() == Consistency::Strong;
-    let catalog = catalog
-        .upgrade()
-        .filter(|_| is_strong && (ttl_ms.is_none() || !table.is_remote() || table.can_check_fields()));
+    let catalog = catalog.upgrade().filter(|_| is_strong);
     Box::pin(async move {
         let key = &encoded.key()?;
         let Some(catalog) = catalog else {

@@ -217,25 +217,18 @@ async fn searches_agree_with_rust_before_and_after_a_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn searches_of_a_partitioned_table_agree_with_rust_at_each_format_level() {
-    let seed = Seed::of("searches_of_a_partitioned_table_agree_with_rust_at_each_format_level");
-    for level in [17, 18] {
-        let cluster = TestCluster::start_with(2, move |node| node.max_format_level(level)).await.unwrap();
-        let mut model = Model::fill(partitioned(indexed(&cluster[0])).await.unwrap(), &seed).await;
-        model.check().await;
-        keys::check_all(&cluster[0], &seed, true).await;
-        match model.table.rebuild().await {
-            Ok(()) if level == 18 => model.check_indexes_are_used(),
-            refused => {
-                assert!(matches!((level, &refused), (17, Err(Error::NeedsUpgrade { .. }))), "{refused:?}")
-            }
-        }
-        check_transaction(&cluster[0], model).await;
-        let decimal = COLUMNS.iter().find(|column| column.name == "DECIMAL").unwrap();
-        let unique = partitioned(cluster[0].define(decimal.name).unique(decimal.name));
-        check_unique_index(&unique.await.unwrap(), decimal, &random_rows(&mut seed.random(3))).await;
-        cluster.shutdown().await;
-    }
+async fn searches_of_a_partitioned_table_agree_with_rust() {
+    let seed = Seed::of("searches_of_a_partitioned_table_agree_with_rust");
+    let cluster = TestCluster::start(2).await.unwrap();
+    let mut model = Model::fill(partitioned(indexed(&cluster[0])).await.unwrap(), &seed).await;
+    model.check().await;
+    keys::check_all(&cluster[0], &seed, true).await;
+    model.check_indexes_are_used();
+    check_transaction(&cluster[0], model).await;
+    let decimal = COLUMNS.iter().find(|column| column.name == "DECIMAL").unwrap();
+    let unique = partitioned(cluster[0].define(decimal.name).unique(decimal.name));
+    check_unique_index(&unique.await.unwrap(), decimal, &random_rows(&mut seed.random(3))).await;
+    cluster.shutdown().await;
 }
 
 #[tokio::test]

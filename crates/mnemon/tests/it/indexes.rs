@@ -230,18 +230,6 @@ async fn indexes_that_several_nodes_add_at_once_all_exist() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_kinds_of_indexes_wait_for_the_upgrade_of_all_nodes() {
-    let cluster = TestCluster::start_with(1, |node| node.max_format_level(6)).await.unwrap();
-    let needs_upgrade = |result| matches!(result, Err(Error::NeedsUpgrade { level: 7, .. }));
-    assert!(needs_upgrade(cluster[0].define::<Seat>("seats").copies(Placement::All).await.map(drop)));
-    cluster[0].open_or_create::<Seat>("seats").copies(Placement::All).await.unwrap();
-    assert!(needs_upgrade(cluster[0].add_index("seats", "hall+number").await));
-    cluster[0].define::<Seat>("local").copies(Placement::Local).await.unwrap();
-    assert!(needs_upgrade(cluster[0].place_table("local", Placement::All).await));
-    cluster.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_with_duplicates_leaves_the_table_unchanged() {
     for copies in [Placement::Local, Placement::All] {
         let mut cluster = TestCluster::start(1).await.unwrap();

@@ -193,21 +193,6 @@ async fn old_indexes_still_narrow_searches_for_decimals_and_times() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes more than a reply between nodes may hold"]
-async fn a_search_below_level_18_is_not_limited_by_the_records_that_it_does_not_want() {
-    let cluster = TestCluster::start_with(2, |node| node.max_format_level(17)).await.unwrap();
-    let home = mnemon::Placement::Nodes(vec![cluster[1].name().to_owned()]);
-    let table = cluster[0].open_or_create::<(Decimal, String)>("large").kind(Kind::OrderedSet).copies(home);
-    let table = table.await.unwrap();
-    for key in 0..150 {
-        table.write(&(key.into(), "x".repeat(1 << 19))).await.unwrap();
-    }
-    let found = table.range(Decimal::from(9)..Decimal::from(11)).await.unwrap();
-    assert_eq!(Vec::from_iter(found.into_iter().map(|(key, _)| key)), [9, 10].map(Decimal::from));
-    cluster.shutdown().await;
-}
-
 #[tokio::test]
 async fn a_pattern_matches_equal_decimals_before_and_after_a_rebuild() {
     let node = crate::node().await;

@@ -195,25 +195,6 @@ async fn the_forms_of_the_last_release_are_found_and_new_ones_suit_it() {
     assert_eq!((stored.len(), stored[0].record().to_terms().unwrap()), (2, vec![1.into(), Term::list([])]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_last_release_can_decode_an_omitted_double_option_until_level_18() {
-    stored! {
-        struct Patch {
-            id: u8,
-            #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-            age: Option<Option<u8>>,
-        }
-    }
-    let cluster =
-        mnemon::testing::TestCluster::start_with(1, |node| node.max_format_level(17)).await.unwrap();
-    let table = cluster[0].open_or_create::<Patch>("patches").await.unwrap();
-    table.write(&Patch { id: 1, age: None }).await.unwrap();
-    let stored = table.untyped().read(&1.into()).await.unwrap().unwrap();
-    // That release decodes a record with this function alone.
-    assert_eq!(mnemon_term::from_record(stored.record()), Ok(Patch { id: 1, age: Some(None) }));
-    cluster.shutdown().await;
-}
-
 #[tokio::test]
 async fn a_table_opens_although_the_functions_of_its_fields_panic_on_samples() {
     fn to_cents<S: serde::Serializer>(euros: &u32, to: S) -> Result<S::Ok, S::Error> {

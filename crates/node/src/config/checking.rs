@@ -35,6 +35,9 @@ impl NodeBuilder {
         if let Err((setting, cause)) = self.servers.check(self.cluster.address.is_some()) {
             return bad(setting, cause);
         }
+        if let Err(cause) = self.cluster.check_format_level() {
+            return bad("max_format_level", cause);
+        }
         if self.checkpoint_bytes == 0 {
             return bad("checkpoint_bytes", "must be at least 1 byte".to_owned());
         }

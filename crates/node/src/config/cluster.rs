@@ -91,7 +91,7 @@ impl NodeBuilder {
     }
 
     /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
-    /// `docs/how-to/upgrading.md` in the repository. Default: the newest level.
+    /// `docs/how-to/upgrading.md` in the repository. It must be at least 18. Default: the newest level.
     #[must_use]
     pub fn max_format_level(mut self, level: u16) -> Self {
         self.cluster.max_format_level = Some(level);

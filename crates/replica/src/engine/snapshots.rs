@@ -66,7 +66,7 @@ impl Engine {
         match SendSnapshotJob::new(directory, store, message, transfer, self.node_name(to)) {
             Ok(sending) => {
                 let level = self.context.links.format_level().unwrap_or(self.machine.level);
-                let offer = (level >= FormatLevel::SNAPSHOT_OFFERS).then(|| SnapshotOffer {
+                let offer = (level >= FormatLevel::SAFE_DEFAULTS).then(|| SnapshotOffer {
                     file_bytes: received_bytes(&directory.manifest().checkpoints, store),
                     row_bytes: self.saved_row_bytes.unwrap_or_else(|| row_bytes(store)),
                 });

@@ -2,7 +2,7 @@
 //!
 //! With two voters, every committed entry is in both logs, and neither can commit while they are separated.
 //! One may therefore continue alone if the other certainly does not. The main group guarantees that by a
-//! [`Grant`]. Below level 18, it excludes the other member for good instead.
+//! [`Grant`]. A stored exclusion of the other member has the same effect.
 //!
 //! Invariants:
 //! - Only one of exactly two voters does this. If an entry in its log could add voters, it waits for them.

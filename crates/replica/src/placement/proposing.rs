@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_control::{AttemptId, FormatLevel};
+use mnemon_control::AttemptId;
 use mnemon_store::StoreError;
 use tokio::sync::watch;
 
@@ -45,7 +45,6 @@ impl RaftReplica {
         storage: GroupStorage,
         slots: Option<u32>,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        let slots = slots.filter(|_| self.status().borrow().level >= FormatLevel::RETIREMENT);
         self.propose_group_change(match storage {
             storage if let Some(slots) = slots => GroupChange::MakeWithin { nodes, copies, storage, slots },
             GroupStorage::Uniform(ReplicaStorage::Ram) => GroupChange::MakeInRam { nodes, copies },
@@ -89,12 +88,7 @@ impl RaftReplica {
         generation: u64,
         last_member: u64,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
-        let change = if self.status().borrow().level >= FormatLevel::COMPLETE_RECOVERY {
-            RegistryChange::Fence { generation, last_member }
-        } else {
-            RegistryChange::FenceAndRelease { generation, last_member }
-        };
-        self.change_registry(group, change)
+        self.change_registry(group, RegistryChange::Fence { generation, last_member })
     }
 
     /// Chooses `survivor` to [recover](Self::recover) a disk group, and excludes the members `others`. Returns
@@ -130,20 +124,6 @@ impl RaftReplica {
         self.propose_group_change(GroupChange::Founded(group))
     }
 
-    /// Excludes `member` at the request of the group's other voter, `by`, which then continues
-    /// alone ([`Self::continue_without`]). If both ask concurrently, one is refused.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` if `by` was itself excluded.
-    pub fn exclude_member(
-        &self,
-        group: u32,
-        member: u64,
-        by: u64,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Exclude { group, member, by })
-    }
-
     /// Requests a [`Grant`]. Returns `false` if its member may lack acknowledged writes.
     ///
     /// # Errors
@@ -169,17 +149,12 @@ impl RaftReplica {
     }
 
     /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement, and keep
-    /// the node if it is their last one. From [`FormatLevel::WITHDRAWAL`] on, the node can return to them.
+    /// the node if it is their last one. The node can return to them.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
     pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        let can_return = self.status().borrow().level >= FormatLevel::WITHDRAWAL;
-        self.propose_group_change(if can_return {
-            GroupChange::Withdraw(node)
-        } else {
-            GroupChange::Drain(node)
-        })
+        self.propose_group_change(GroupChange::Withdraw(node))
     }
 
     /// Reassigns the groups of a node that is no longer a member, as its removal from the cluster did.

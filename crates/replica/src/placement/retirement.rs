@@ -45,7 +45,6 @@ impl RaftReplica {
     }
 
     /// Deletes a group that had no tables at log index `as_of`. Returns `false` if a table was reserved since.
-    /// Needs [level 18](mnemon_control::FormatLevel::RETIREMENT).
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`, `NoGroup`.
@@ -60,7 +59,7 @@ impl RaftReplica {
         self.shared.removed_proposers.load(Relaxed)
     }
 
-    /// Deletes the records of removed members. Needs [level 18](mnemon_control::FormatLevel::RETIREMENT).
+    /// Deletes the records of removed members.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.

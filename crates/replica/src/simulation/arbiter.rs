@@ -12,7 +12,7 @@ use crate::proposals::Answer;
 
 #[derive(Default)]
 pub(super) struct Arbiter {
-    /// Whether the cluster is below level 18.
+    /// Whether failovers are exclusions, as in the logs of earlier releases.
     pub(super) excludes: bool,
     excluded: BTreeSet<u64>,
     failover: Failover,

@@ -75,9 +75,7 @@ impl CommandCall {
     ) -> Option<Answer> {
         let commands: Vec<_> = self.commands.iter().map(ArgsBuf::as_args).collect();
         let mut request = Vec::new();
-        // Headers have the same format level as receipts.
-        let speaks_cluster = self.caller.speaks_cluster && self.caller.host.catalog.has_receipts();
-        let protocol = wire::begin(&mut request, tracked, speaks_cluster);
+        let protocol = wire::begin(&mut request, tracked, self.caller.speaks_cluster);
         wire::append_call(&mut request, &self.caller, address, self.only_reads, &commands);
         match (peer.send(protocol, request).await, tracked) {
             (Ok(reply), _) => wire::take_reply(&mut &reply?[..]),

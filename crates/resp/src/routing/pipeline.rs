@@ -95,7 +95,7 @@ pub(crate) fn is_simple(
     is_here: bool,
 ) -> bool {
     let (Run::Data(plan), catalog) = (command.run, &host.catalog) else { return false };
-    if command.waits != 0 || args.extent() > BATCHED_BYTES_MAX || !catalog.has_batches() {
+    if command.waits != 0 || args.extent() > BATCHED_BYTES_MAX {
         return false;
     }
     if command.family == Family::Table {
@@ -117,10 +117,10 @@ pub(crate) fn is_simple(
 impl Scope {
     /// The scope of a script, or of a command on an unpartitioned table. Returns `None` if it must travel alone.
     fn of(Caller { host, database, .. }: &Caller, command: &Command, args: Args<'_>) -> Option<Self> {
-        let (catalog, directory) = (&host.catalog, host.catalog.directory());
+        let directory = host.catalog.directory();
         if matches!(command.run, Run::Script(_)) {
             let is_known = command.name == "eval" || host.scripts.find(arg(args, 1)).is_some();
-            let is_shared = catalog.has_batches() && directory.is_transactional(&format!("db{database}"));
+            let is_shared = directory.is_transactional(&format!("db{database}"));
             let fits = command.may_write() && args.extent() <= BATCHED_BYTES_MAX && is_known && is_shared;
             return Footprint::of(command, args, *database).filter(|_| fits).map(Self::Scripts);
         }

@@ -47,14 +47,9 @@ impl Host {
             let (mut message, mut scratch) = (Vec::new(), Vec::new());
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
                 let (start, version) = (message.len(), call.caller.version);
-                // The sender may run a version that lacks these failures.
+                // Only a tracked call may be repeated across groups.
                 let answer = match answer {
                     Some(Answer::Failed(Failure::CrossGroup, text)) if call.request.is_none() => {
-                        Some(Answer::failure(text.into()))
-                    }
-                    Some(Answer::Failed(Failure::NoScript | Failure::Aborted, text))
-                        if !self.catalog.has_batches() =>
-                    {
                         Some(Answer::failure(text.into()))
                     }
                     other => other,

@@ -111,7 +111,7 @@ impl Splitter<'_> {
     /// Whether a command on several of these partitions can be one transaction.
     fn is_atomic(&self, of: &Partitioned) -> bool {
         let is_strong = of.partition_layout.consistency != Consistency::Eventual;
-        is_strong && of.names().len() > 1 && self.caller.host.catalog.has_two_phase_commit()
+        is_strong && of.names().len() > 1 && self.caller.host.catalog.is_in_cluster()
     }
 
     fn by_keys(&self, of: &Partitioned) -> Split {

@@ -206,7 +206,7 @@ impl RoutedTransaction {
                                 answer: &Answer| {
             (is_cross_group(answer) || answer.outcome() == Outcome::Rejected(Rejected::Locked))
                 && tables.len() > 1
-                && catalog.has_two_phase_commit()
+                && catalog.is_in_cluster()
                 && tables.iter().all(|to| catalog.directory().is_transactional(to.table()))
         };
         let reply = replies

@@ -19,7 +19,7 @@ pub(super) fn run(session: &mut Session, command: &'static Command, args: Args<'
         return None;
     }
     let of = partitioning(catalog, command, args, session.number)
-        .filter(|of| catalog.has_two_phase_commit() && !catalog.router().lacks_lease(of))?;
+        .filter(|of| catalog.is_in_cluster() && !catalog.router().lacks_lease(of))?;
     let Plan::Many(Target::Database, mut ops, finish) = plan(&context(&host, &session.database), args) else {
         return None;
     };

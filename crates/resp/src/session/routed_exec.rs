@@ -127,7 +127,7 @@ impl Session {
 
     /// Whether a commit that this node's replicas reject with `CrossGroup` may run as a two-phase commit instead.
     pub(super) fn may_cross_groups(&self) -> bool {
-        !self.serves_node && self.host.catalog.has_two_phase_commit()
+        !self.serves_node && self.host.catalog.is_in_cluster()
     }
 
     /// Whether a transaction uses several Raft groups, and no other tables.

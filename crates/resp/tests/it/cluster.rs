@@ -179,24 +179,6 @@ fn clients_of_all_nodes_add_to_one_hyperloglog_without_errors() {
 }
 
 #[test]
-fn field_expiry_is_refused_below_its_format_level() {
-    let directory = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "field-expiry-level");
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let node = Node::builder().name("n1").data(directory.join("n1")).secret("of this test").resp(any);
-    let node = runtime.block_on(node.http(any).cluster(any).max_format_level(9).start()).unwrap();
-    let client = &mut Client::connect(node.resp_addr().unwrap());
-    assert_eq!(client.say("HSET h f v"), Reply::Int(1));
-    for command in ["HEXPIRE h 5 FIELDS 1 f", "HPERSIST h FIELDS 1 f"] {
-        let reply = client.say(command);
-        assert!(matches!(&reply, Reply::Error(text) if text.contains("format level 10")), "{reply:?}");
-    }
-    assert!(exec(client, &["HSET h token v", "HEXPIRE h 5 FIELDS 1 token"]).is_error());
-    assert_eq!(client.say("HTTL h FIELDS 2 f token"), Reply::Array(vec![Reply::Int(-1), Reply::Int(-2)]));
-    runtime.block_on(node.shutdown());
-}
-
-#[test]
 fn a_pop_returns_more_than_fits_in_a_message_between_nodes() {
     const ELEMENTS: usize = 66;
     on_three_nodes("long-pop-cluster", false, |nodes| {

@@ -31,9 +31,7 @@ pub(crate) fn check(
 ) {
     let scenario = &cluster.scenario;
     let kinds = || scenario.operations.iter().map(|planned| planned.operation.kind());
-    let is_graceful = scenario.faults.is_empty()
-        && !scenario.settings.start_on_old_version
-        && kinds().all(|kind| GRACEFUL_KINDS.contains(&kind));
+    let is_graceful = scenario.faults.is_empty() && kinds().all(|kind| GRACEFUL_KINDS.contains(&kind));
     let has_restarts = kinds().any(|kind| kind == "rolling-restart");
     let must_serve =
         |table: &Table| table.is_served_by(node) && (!has_restarts || survives_restarts(cluster, table));

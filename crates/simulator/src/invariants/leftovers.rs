@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use mnemon_control::FormatLevel;
 use mnemon_http::api::{Placement, Status};
 use tokio::time::sleep;
 
@@ -63,10 +62,5 @@ pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<u32> {
     let machine = &cluster.nodes[node].machine;
     let catalog = machine.program.lock().upgrade()?.catalog.clone();
     let is_unused = |group: &u32| catalog.directory().tables_of_group(*group).is_empty();
-    machine
-        .disk
-        .groups()
-        .into_iter()
-        .find(is_unused)
-        .filter(|_| catalog.router().format_level() >= Some(FormatLevel::FAILOVER.0))
+    machine.disk.groups().into_iter().find(is_unused)
 }

@@ -23,9 +23,8 @@ pub(crate) fn reports_loss_of(alarm: &Alarm, table: &str) -> bool {
 pub(crate) async fn check(cluster: &Cluster, index: usize, keys: &BTreeSet<String>) {
     let (scenario, table) = (&cluster.scenario, &cluster.tables[index]);
     let removes_rows = |planned: &PlannedOperation| matches!(&planned.operation, Operation::Table(name, TableOperation::Clear | TableOperation::Restore { .. }) if *name == table.name);
-    // The cluster knows nothing of local tables, and older levels cannot record a loss.
-    let is_recorded = !matches!(scenario.tables[index].placement.copies, Copies::Local(_))
-        && !scenario.settings.start_on_old_version;
+    // The cluster knows nothing of local tables.
+    let is_recorded = !matches!(scenario.tables[index].placement.copies, Copies::Local(_));
     if !is_recorded || table.drops.get() > 0 || scenario.operations.iter().any(removes_rows) {
         return;
     }

@@ -74,8 +74,7 @@ pub(super) async fn run(
 /// Creates a table, or places a database, with its most recently requested placement.
 pub(crate) async fn create(cluster: &Rc<Cluster>, table: &Table, via: usize) -> Done {
     let (name, placement) = (&table.name, table.placement());
-    let has_tickets = cluster.scenario.workloads.contains(&Workload::Tickets)
-        && !cluster.scenario.settings.start_on_old_version;
+    let has_tickets = cluster.scenario.workloads.contains(&Workload::Tickets);
     let text = match (table.database(), &placement) {
         (None, Placement { is_eventual: false, .. }) if has_tickets => {
             format!("T.CREATE {name} ATTRS {ATTRIBUTES} UNIQUE ticket {placement}")

@@ -34,7 +34,7 @@ impl Scenario {
         scenario.settings.shares_databases = seed % 2 == 1
             && !scenario.settings.start_on_old_version
             && !scenario.tables.iter().any(is_local_database);
-        // Each piece takes a round trip, so the initial rows get only two each. Older levels have no pieces.
+        // Each piece takes a round trip, so the initial rows get only two each. Level 18 has no pieces.
         let has_small_messages = seed % 7 < 3 && !scenario.settings.start_on_old_version;
         scenario.settings.max_message_bytes =
             has_small_messages.then(|| (16 << 10).max(80 * scenario.settings.row_bytes));
@@ -183,10 +183,7 @@ impl Scenario {
                 continue;
             };
             let restarts_all = operation == Operation::Nodes(NodeOperation::RollingRestart);
-            let needs_new_version =
-                |of: &TableSpec| of.placement.is_mixed() || of.placement.storage == Storage::DiscOnly;
-            self.settings.start_on_old_version |=
-                restarts_all && !self.tables.iter().any(needs_new_version) && self.seed.is_multiple_of(2);
+            self.settings.start_on_old_version |= restarts_all && self.seed.is_multiple_of(2);
             let is_on_nodes = matches!(operation, Operation::Nodes(_));
             let back = way_back(&operation, &tables[0]).filter(|_| random.chance(35));
             let at_ms = at_ms + random.below(100);

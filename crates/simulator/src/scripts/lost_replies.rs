@@ -53,9 +53,6 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         let mut client = Client::new(cluster, OBSERVER, Some(&database.to_string()));
         client.call("SET hot 0").await.expect("the cluster is healthy");
     }
-    if cluster.scenario.settings.start_on_old_version {
-        return check_without_receipts(cluster).await;
-    }
     let network = &cluster.network;
     for (victim, survivor) in [(1, 2), (2, 1)] {
         let cut = |other| {
@@ -87,23 +84,6 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         .await;
         heal();
     }
-}
-
-/// Below the format level of receipts, a lost reply is reported and the write is not repeated.
-async fn check_without_receipts(cluster: &Rc<Cluster>) {
-    sleep(REJOIN).await;
-    let (network, mut client) = (&cluster.network, Client::new(cluster, OBSERVER, Some("1")));
-    let lose_reply = async {
-        [1, 2].into_iter().for_each(|node| network.cut(node, OBSERVER));
-        sleep(WARM_UP).await;
-        network.reset_connections(OBSERVER);
-        // If the cut heals in the same instant, a connection may deliver the reply before it notices the reset.
-        sleep(WARM_UP).await;
-        [1, 2].into_iter().for_each(|node| network.heal(node, OBSERVER));
-    };
-    let ((), reply) = tokio::join!(lose_reply, client.call("INCR n"));
-    assert_eq!(reply.expect_err("the reply is lost").code, "OUTCOMEUNKNOWN");
-    assert_eq!(flattened(&client.call("GET n").await.expect("the node reconnects")), "1");
 }
 
 /// Runs all cycles until each has completed once after the fault.

@@ -38,9 +38,7 @@ impl TableClient {
     }
 
     pub(super) async fn spread_transaction(&mut self) -> Result<(), Failure> {
-        // The final read of the lists needs two-phase commit, which an old version lacks.
-        let set = if self.cluster.scenario.settings.start_on_old_version { "lists" } else { "spread" };
-        let call = self.begin(&format!("{set}{}", timeline::now().ms / ROTATE_MS));
+        let call = self.begin(&format!("spread{}", timeline::now().ms / ROTATE_MS));
         let (count, is_script) = (self.random.pick(&[1, 2, 3]), self.random.chance(30));
         let accesses = self.random_accesses(count);
         self.transaction(call, accesses, is_script).await

@@ -13,7 +13,6 @@ pub(super) mod reservation;
 
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::{CommitResult, IndexId, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
 use super::Admin;
@@ -168,7 +167,7 @@ impl Admin {
             }
             // The mark of a lost table cannot be removed.
             if let Some(table) = self.directory.get(name).ok().filter(|_| !self.directory().is_lost(name)) {
-                if table.is_remote() && self.router.has_level(FormatLevel::PROTECTED_TABLES) {
+                if table.is_remote() {
                     self.refresh_schema(name).await;
                 }
                 table.check_unprotected()?;

@@ -89,6 +89,12 @@ impl Catalog {
         self.local.feed.close_all();
     }
 
+    /// Whether this node is in a cluster.
+    #[must_use]
+    pub fn is_in_cluster(&self) -> bool {
+        self.router.cluster().is_some()
+    }
+
     /// Whether this node is in a cluster whose nodes all support transactions over several groups.
     #[must_use]
     pub fn has_two_phase_commit(&self) -> bool {

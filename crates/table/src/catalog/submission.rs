@@ -86,7 +86,7 @@ impl Catalog {
     fn can_clear_atomically(&self, commit: &Commit<'_>) -> bool {
         let is_transactional = |table: Arc<Table>| self.directory().is_transactional(&table.name());
         let is_cleared = |id| commit.ops.iter().any(|op| op.table == id);
-        self.has_two_phase_commit()
+        self.is_in_cluster()
             && commit
                 .ops
                 .iter()

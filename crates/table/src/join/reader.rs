@@ -30,27 +30,23 @@ impl Reader {
     /// Opens a reader. The caller must then [`reserve`](Self::reserve) its memory.
     pub(super) async fn open(source: &Source, query: Query, context: &Context) -> Result<Self, TableError> {
         let table = &source.table;
-        let scan = match &context.transaction {
-            Some(transaction) => RecordScan::within(transaction, table, &query).await?,
-            None => (!RecordScan::would_ignore_indexes(table, &query)?)
-                .then(|| RecordScan::matching(table.clone(), query.clone())),
+        let Some(transaction) = &context.transaction else {
+            return Self::scan(RecordScan::matching(table.clone(), query)).await;
         };
-        if let Some(mut scan) = scan {
-            return scan.open().await.map(|()| Self::Scan(Box::new(scan)));
+        if let Some(scan) = RecordScan::within(transaction, table, &query).await? {
+            return Self::scan(scan).await;
         }
         // The result is truncated only if it cannot be reserved.
         let available = context.memory.available();
         let query = query.limit(available / OVERHEAD_BYTES + 1);
-        let select = async {
-            match &context.transaction {
-                Some(transaction) => transaction.select(table, &query).await,
-                None => table.select(&query).await,
-            }
-        };
-        match limit_searches(available, select).await {
+        match limit_searches(available, transaction.select(table, &query)).await {
             Err(TableError::SearchTooLarge(_)) => Err(context.memory.exceeded()),
             found => Ok(Self::Selected(found?.into_iter())),
         }
+    }
+
+    async fn scan(mut scan: RecordScan) -> Result<Self, TableError> {
+        scan.open().await.map(|()| Self::Scan(Box::new(scan)))
     }
 
     pub(super) fn reserve(self, memory: &mut Memory) -> Result<Self, TableError> {

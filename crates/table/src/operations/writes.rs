@@ -1,7 +1,6 @@
 //! Writes of one key. Each is tried on this node's replica first, and goes through the router if there is none
 //! or the rows are moving.
 
-use mnemon_control::FormatLevel;
 use mnemon_store::{Cause, Expiry, Kind, Op, Outcome, When};
 use mnemon_term::{Record, RecordRef, Term};
 
@@ -88,10 +87,10 @@ impl TableVersion {
     }
 
     /// Writes a record if a condition holds, and returns whether it was written. `ttl_ms` overrides the table's time
-    /// to live. Use `When::KeepsFields` only if [`can_check_fields`](Self::can_check_fields).
+    /// to live.
     ///
     /// # Errors
-    /// Same as `write`; `NeedsUpgrade`.
+    /// Same as `write`.
     pub async fn write_if(
         &self,
         record: Prepared<RecordRef<'_>>,
@@ -100,34 +99,21 @@ impl TableVersion {
     ) -> Result<bool, TableError> {
         let request = || put_request(record.value, ttl_ms, when);
         let Some(rows) = self.here() else {
-            let request = request()?;
-            if matches!(request, Request::Write(Write::PutIf { .. })) {
-                self.require_record_options().await?;
-            }
-            return self.ask_prepared(Prepared::new(record.schema_epoch, request)).await?.flag();
+            return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
         };
         let written = stored(rows.put(LocalTable::perform, record, self.expiry(ttl_ms), when)?.await);
-        // A node of an older level could not decode the request that follows a move.
-        if written.is_ok() || when != When::Always && ttl_ms.is_some() && !self.can_check_fields() {
+        if written.is_ok() {
             return written;
         }
         self.follow(written, request, Reply::flag).await
     }
 
-    /// Whether all nodes support `When::KeepsFields`.
-    #[must_use]
-    pub fn can_check_fields(&self) -> bool {
-        self.router.has_level(FormatLevel::RECORD_OPTIONS)
-    }
-
-    /// Whether this table and all nodes support `When::KeepsAttributes`. The replicas of an eventual table may have
+    /// Whether this table supports `When::KeepsAttributes`. The replicas of an eventual table may have
     /// different attributes, and a disk-only table must check the length of the whole record's index entries.
     #[must_use]
     pub fn can_keep_attributes(&self) -> bool {
         let schema = self.schema();
-        self.router.has_level(FormatLevel::KEPT_ATTRIBUTES)
-            && !schema.is_eventual()
-            && !schema.has_disc_only_replica()
+        !schema.is_eventual() && !schema.has_disc_only_replica()
     }
 
     #[inline]

@@ -77,25 +77,23 @@ impl Query {
     }
 
     /// Whether the [`portable`](Self::portable) query may find more records than this one.
-    pub(crate) fn is_widened(&self, knows_collations: bool) -> bool {
+    pub(crate) fn is_widened(&self) -> bool {
         let sorted = self.sort.iter().flat_map(|sort| &sort.keys).map(|key| &key.comparison);
         let mut all = self.comparisons.0.iter().map(|(_, of)| of).chain(sorted);
-        self.refinement.is_some() || all.any(|of| !knows_collations || of.decoded.is_some())
+        self.refinement.is_some() || all.any(|of| of.decoded.is_some())
     }
 
     /// Returns a query that another node can run, and that finds at least the records of this one.
-    pub(crate) fn portable(&self, knows_collations: bool) -> Self {
+    pub(crate) fn portable(&self) -> Self {
         let mut portable = self.clone();
-        let mut is_exact = self.relax(&mut portable.condition, true, knows_collations);
+        let mut is_exact = self.relax(&mut portable.condition, true);
         is_exact &= portable.refinement.take().is_none();
-        portable.needed.take_if(|_| !knows_collations);
         if portable.condition.check().is_err() {
             (portable.condition, is_exact) = (Condition::all(), false);
         }
-        portable.comparisons.0.retain(|(_, of)| knows_collations && !of.collation.is_plain());
+        portable.comparisons.0.retain(|(_, of)| !of.collation.is_plain());
         portable.comparisons.0.iter_mut().for_each(|(_, of)| of.decoded = None);
-        let can_sort =
-            |sort: &Sort| knows_collations && sort.keys.iter().all(|key| key.comparison.decoded.is_none());
+        let can_sort = |sort: &Sort| sort.keys.iter().all(|key| key.comparison.decoded.is_none());
         if !(is_exact && self.sort().is_none_or(can_sort)) {
             // The caller needs the attributes that it sorts by or tests again.
             if portable.sort.take().is_some() || !self.comparisons.is_empty() {
@@ -108,19 +106,16 @@ impl Query {
 
     /// Replaces each test that the other node cannot evaluate with one that is `unknown` in doubt. Returns whether there
     /// were none.
-    fn relax(&self, condition: &mut Condition, unknown: bool, knows_collations: bool) -> bool {
+    fn relax(&self, condition: &mut Condition, unknown: bool) -> bool {
         let (place, comparison, test) = match condition {
             Condition::On(place, test) => (*place, self.comparisons.of(*place), test),
-            Condition::Not(part) => return self.relax(part, !unknown, knows_collations),
+            Condition::Not(part) => return self.relax(part, !unknown),
             Condition::And(parts) | Condition::Or(parts) => {
-                let results = parts.iter_mut().map(|part| self.relax(part, unknown, knows_collations));
+                let results = parts.iter_mut().map(|part| self.relax(part, unknown));
                 return results.filter(|is_exact| !is_exact).count() == 0;
             }
         };
-        let is_standard = !test.is_ordering() && !comparison.collation.has_synonyms();
-        if comparison.decoded_for(test).is_none()
-            && (knows_collations || comparison.is_plain() || is_standard)
-        {
+        if comparison.decoded_for(test).is_none() {
             return true;
         }
         if let Some(synonyms) = comparison.synonyms(test) {

@@ -225,7 +225,7 @@ impl Follower {
         let mut starting = Some(starting);
         while self.destinations().is_some_and(|layout| layout.contains(&to)) {
             let request = match self.detail {
-                Detail::Keys if self.table.router.has_level(FormatLevel::KEY_EVENTS) => {
+                Detail::Keys if self.table.router.has_level(FormatLevel::SAFE_DEFAULTS) => {
                     Request::SubscribeKeys
                 }
                 detail => Request::Subscribe { is_detailed: detail != Detail::Simple },

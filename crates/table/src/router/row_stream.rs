@@ -9,7 +9,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::row_image::{Piece, Pieces};
 use mnemon_store::{ChangeTracker, Keys, Row, Scan, Snapshot, StoreError, row_image};
 use parking_lot::Mutex;
@@ -249,9 +248,6 @@ impl RowStream {
         to: Destination,
         query: Query,
     ) -> Result<Self, TableError> {
-        if !table.router.has_level(FormatLevel::SEARCH_STREAMS) {
-            return Self::of_snapshot(table, to).await;
-        }
         Ok(match table.ask_holder(to, None, Request::OpenSearch(query)).await? {
             (holder, Reply::Session { id, reply }) => {
                 Self::new(Some(RemoteSession::new(table, holder, id)), Some(*reply), 0)

@@ -37,11 +37,6 @@ impl IndexSpec {
         Self::new(Vec::from_iter(id.positions().map(name)).join(SEPARATOR), id.is_unique())
     }
 
-    /// Whether versions without unique and composite indexes know this kind of index.
-    pub(crate) fn is_plain(&self) -> bool {
-        !self.is_unique && !self.name.contains(SEPARATOR)
-    }
-
     pub(super) fn resolve(&self, definition: &Definition) -> Result<IndexId, TableError> {
         let known = Vec::from_iter(definition.attributes.iter().map(Attribute::name));
         let mut positions = Vec::new();

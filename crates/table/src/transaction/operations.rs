@@ -60,16 +60,13 @@ impl Transaction {
     /// Like `write`. `ttl_ms` overrides the table's time to live.
     ///
     /// # Errors
-    /// `NeedsUpgrade`; as `write`.
+    /// As `write`.
     pub async fn write_with_ttl(
         &self,
         table: &Table,
         Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
         ttl_ms: Option<u64>,
     ) -> Result<(), TableError> {
-        if ttl_ms.is_some() {
-            table.require_record_options().await?;
-        }
         if !self.is_local_to_group(table)
             && let Some(reply) = self
                 .run_elsewhere(table, &|| {

@@ -31,7 +31,7 @@ pub(super) async fn recover_damaged_groups(
     if groups.is_empty() {
         return Ok(false);
     }
-    let level = format_level::require(&controller.peers, main, FormatLevel::DAMAGE_REPORTS).await;
+    let level = format_level::require(&controller.peers, main, FormatLevel::SAFE_DEFAULTS).await;
     level.map_err(|cause| refused("NOQUORUM", format!("cannot give up the damaged replicas: {cause}")))?;
     for &group in &groups {
         controller.copies.failed.give_up(group);

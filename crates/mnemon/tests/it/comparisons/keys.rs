@@ -103,10 +103,7 @@ async fn check<K>(
         }
         let folded = table.fold(Vec::new(), |all, record| [all, vec![record]].concat()).await.unwrap();
         assert_eq!(folded, Vec::from_iter(model.clone()));
-        match table.rebuild().await {
-            Err(mnemon::Error::NeedsUpgrade { .. }) => return,
-            rebuilt => rebuilt.unwrap(),
-        }
+        table.rebuild().await.unwrap();
     }
 }
 

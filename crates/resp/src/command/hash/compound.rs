@@ -71,7 +71,6 @@ impl<'a> Request<'a> {
         if at_ms > MAX_FIELD_EXPIRY_MS || text.starts_with(b"-") {
             return Err(error_reply::expire_time(command));
         }
-        table.check_field_expiry().map_err(|error| Answer::refused(&error))?;
         // A time to live of 0 must delete the fields even if the commit gets an earlier time than this node's.
         Ok(Some(if text == b"0" { 0 } else { at_ms }))
     }
@@ -147,7 +146,6 @@ fn finish_set(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
 pub(in crate::command) fn hgetex<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let change = Request::parse(args, HGETEX_OPTIONS, 1).and_then(|request| {
         if request.has("PERSIST") {
-            context.database.check_field_expiry().map_err(|error| Answer::refused(&error))?;
             let step = FieldExpiryStep::Persist(request.rest.iter().map(Into::into).collect());
             return Ok(Some(Op::ChangeFieldExpiry { key: bytes(args, 1), step }));
         }

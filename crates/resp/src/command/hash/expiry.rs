@@ -62,15 +62,12 @@ fn parse_set<'a>(
     Ok(FieldExpiryStep::Set { fields: fields.iter().map(Into::into).collect(), at_ms, when })
 }
 
-fn change<'a>(context: &Context<'_>, args: Args<'a>, step: Result<FieldExpiryStep<'a>, Answer>) -> Plan<'a> {
+fn change<'a>(args: Args<'a>, step: Result<FieldExpiryStep<'a>, Answer>) -> Plan<'a> {
     let step = match step {
         Ok(step) => step,
         // Redis reports a wrong type before an invalid argument.
         Err(refusal) => return collection::read(arg(args, 1), move |_: Option<&Hash>| refusal),
     };
-    if let Err(error) = context.database.check_field_expiry() {
-        return Answer::refused(&error).into();
-    }
     Plan::on_database(Op::ChangeFieldExpiry { key: bytes(args, 1), step }, |_, _, outcome| match outcome {
         Ok(Outcome::Integers(results)) => per_field(results.into_iter()),
         Ok(_) => Answer::NULL,
@@ -96,33 +93,29 @@ fn times(args: Args<'_>, outcome: Result<Outcome, OpError>, since_ms: u64, unit_
 }
 
 /// `HPERSIST key FIELDS numfields field [field ...]`
-pub(in crate::command) fn hpersist<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+pub(in crate::command) fn hpersist<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let fields = parse_fields(args.skip(2), BAD_COUNT);
-    change(
-        context,
-        args,
-        fields.map(|fields| FieldExpiryStep::Persist(fields.iter().map(Into::into).collect())),
-    )
+    change(args, fields.map(|fields| FieldExpiryStep::Persist(fields.iter().map(Into::into).collect())))
 }
 
 /// `HEXPIRE key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]`
 pub(in crate::command) fn hexpire<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    change(context, args, parse_set(context.database, args, "hexpire", Unit::Seconds, From::Now))
+    change(args, parse_set(context.database, args, "hexpire", Unit::Seconds, From::Now))
 }
 
 /// `HPEXPIRE key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]`
 pub(in crate::command) fn hpexpire<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    change(context, args, parse_set(context.database, args, "hpexpire", Unit::Milliseconds, From::Now))
+    change(args, parse_set(context.database, args, "hpexpire", Unit::Milliseconds, From::Now))
 }
 
 /// `HEXPIREAT key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]`
 pub(in crate::command) fn hexpireat<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    change(context, args, parse_set(context.database, args, "hexpireat", Unit::Seconds, From::Epoch))
+    change(args, parse_set(context.database, args, "hexpireat", Unit::Seconds, From::Epoch))
 }
 
 /// `HPEXPIREAT key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]`
 pub(in crate::command) fn hpexpireat<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    change(context, args, parse_set(context.database, args, "hpexpireat", Unit::Milliseconds, From::Epoch))
+    change(args, parse_set(context.database, args, "hpexpireat", Unit::Milliseconds, From::Epoch))
 }
 
 /// `HTTL key FIELDS numfields field [field ...]`

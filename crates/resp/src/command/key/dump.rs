@@ -111,9 +111,6 @@ fn op<'a>(table: &Table, args: Args<'a>) -> Result<Op<'a>, Answer> {
         RdbError::Unsupported(_) => Answer::RawError(format!("ERR Bad data format: {cause}").into_bytes()),
         _ => Answer::error("ERR Bad data format"),
     })?;
-    if matches!(&value, Value::Collection(collection) if collection.has_field_expiry()) {
-        table.check_field_expiry().map_err(|error| Answer::refused(&error))?;
-    }
     let key = arg(args, 1).into();
     if ttl > 0 && at_ms <= now_ms {
         return Ok(Op::Delete { key, cause: Cause::Expired, version: 0 });

@@ -294,7 +294,7 @@ pub(in crate::command) fn xclaim<'a>(context: &Context<'_>, args: Args<'a>) -> P
     }
 }
 
-fn claim_any_step<'a>(context: &Context<'_>, args: Args<'a>) -> Result<GroupStep<'a>, Answer> {
+fn claim_any_step(args: Args<'_>) -> Result<GroupStep<'_>, Answer> {
     /// The largest `COUNT` that Redis accepts.
     const MAX_COUNT: u64 = (1 << 59) - 1;
     let (mut count, mut only_ids, mut place) = (100, false, 6);
@@ -316,16 +316,12 @@ fn claim_any_step<'a>(context: &Context<'_>, args: Args<'a>) -> Result<GroupStep
         idle(arg(args, 4)).map_err(|_| Answer::error("ERR Invalid min-idle-time argument for XAUTOCLAIM"))?;
     let claim = Claim { idle_ms, given_ms: None, count: None, force: false, only_ids };
     let (consumer, from) = (bytes(args, 3), bound(arg(args, 5), false)?);
-    Ok(if context.database.has_cache_features() {
-        GroupStep::AutoClaim { consumer, from, count, claim }
-    } else {
-        GroupStep::ClaimAny { consumer, from, count, claim }
-    })
+    Ok(GroupStep::AutoClaim { consumer, from, count, claim })
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
-pub(in crate::command) fn xautoclaim<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    match claim_any_step(context, args) {
+pub(in crate::command) fn xautoclaim<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+    match claim_any_step(args) {
         Ok(step) => Plan::on_database(on_group(args, step), finish_claim),
         Err(refusal) => refusal.into(),
     }

@@ -107,7 +107,7 @@ pub enum GroupStep<'a> {
         /// The options for claiming the entries.
         claim: Claim,
     },
-    /// Like `ClaimAny`, but deleted entries count towards the maximum, as in Redis.
+    /// Like `ClaimAny`, which only older logs contain, but deleted entries count towards the maximum, as in Redis.
     AutoClaim {
         /// The new owner.
         #[serde(borrow, with = "serde_bytes")]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_term::Collation;
 
 use crate::admin::Admin;
@@ -10,37 +9,19 @@ use crate::admin::migration::migrate_locally;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::router::remote::Alteration;
-use crate::schema::{Placement, Schema};
+use crate::schema::Schema;
 
 /// New collations, each with the name of its attribute.
 type Collations = [(String, Collation)];
 
 impl Admin {
-    /// Whether a table may get collations. Even a local one must stay readable for the older version
-    /// to which a cluster can still be rolled back.
-    ///
-    /// # Errors
-    /// `NoQuorum` for a replicated table that does not exist yet.
-    pub async fn allows_collations(&self, schema: &Schema) -> Result<bool, TableError> {
-        // Opening a table must not need a quorum.
-        if self.directory.get(schema.name()).is_ok() {
-            return Ok(self.router.has_level(FormatLevel::COLLATIONS));
-        }
-        match self.router.require_level(FormatLevel::COLLATIONS).await {
-            Err(TableError::NeedsUpgrade { .. }) => Ok(false),
-            Err(_) if *schema.placement() == Placement::Local => Ok(false),
-            required => required.map(|()| true),
-        }
-    }
-
     /// Gives attributes new collations. A new collation of the key copies the table, as a transformation does.
     ///
     /// # Errors
-    /// The table is unchanged after these: `NeedsUpgrade`; `BadRecord` or `Duplicate` if two keys or unique values would
+    /// The table is unchanged after these: `BadRecord` or `Duplicate` if two keys or unique values would
     /// be equal; `Unsupported` for the key of an eventual table; `Transforming` if another change interferes.
     pub fn change_collations<'f>(&'f self, name: &'f str, collations: &'f Collations) -> Boxed<'f, ()> {
         Box::pin(async move {
-            self.router.require_level(FormatLevel::COLLATIONS).await?;
             let (source, _) = self.current_schema(&*self.directory.open(name).await?).await?;
             let schema = collated(&source, collations);
             if schema == source {

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
-
 use super::database_mark;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
@@ -40,9 +38,6 @@ impl Admin {
         name: &str,
         alteration: Alteration,
     ) -> Result<Reply, TableError> {
-        if matches!(alteration, Alteration::LoadOrder(_) | Alteration::Annotation { .. }) {
-            self.router.require_level(FormatLevel::REMOTE_ANNOTATIONS).await?;
-        }
         let reply = self.directory.get(name)?.ask(Request::Alter(alteration)).await?;
         self.refresh_schema(name).await;
         Ok(reply)

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::SchemaJob;
 
 use crate::admin::Admin;
@@ -26,13 +25,10 @@ impl Admin {
     /// be cancelled. It continues if the future is dropped. O(n log n). Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `NoTable`, `BadSchema`, `IndexExists`, `Duplicate`, `NeedsUpgrade`, `Cancelled`, `DiscFull`. No index is
+    /// `NoTable`, `BadSchema`, `IndexExists`, `Duplicate`, `Cancelled`, `DiscFull`. No index is
     /// added in these cases. `OutcomeUnknown` if a partition is unavailable; it builds the index later.
     pub fn add_index<'f>(&'f self, name: &'f str, index: IndexSpec) -> Boxed<'f, ()> {
         Box::pin(async move {
-            if !index.is_plain() && self.directory().is_replicated(name) {
-                self.router.require_level(FormatLevel::INDEX_KINDS).await?;
-            }
             let is_missing = |schema: &Schema| !schema.has_index(&index);
             // An index that a partition could reject is built on a copy of the table.
             let is_disc_only =
@@ -109,10 +105,7 @@ impl Admin {
     /// Copies a table to new partitions. All writers of a partition must agree on its unique indexes, so these cannot
     /// change in place.
     async fn copy_with_indexes(&self, source: Schema, schema: Schema) -> Result<(), TableError> {
-        if self.router.has_level(FormatLevel::RESUMED_JOBS) {
-            return self.reshape_replicated(source, schema, None).await.map(drop);
-        }
-        self.transform_replicated(source, schema, Box::new(|rows| Ok(rows.to_vec()))).await.map(drop)
+        self.reshape_replicated(source, schema, None).await.map(drop)
     }
 
     pub(super) async fn remove_index(&self, name: &str, index: &str) -> Result<(), TableError> {

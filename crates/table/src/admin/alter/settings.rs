@@ -114,7 +114,7 @@ impl Admin {
     /// Replaces a table's annotation if it equals `old`. A missing annotation counts as empty.
     ///
     /// # Errors
-    /// `Conflict` if it differs; `NoTable`; `NeedsUpgrade`.
+    /// `Conflict` if it differs; `NoTable`.
     pub fn change_table_annotation<'f>(&'f self, name: &'f str, old: &'f str, new: &'f str) -> Boxed<'f, ()> {
         alter(self, name, Alteration::Annotation { old: old.to_owned(), new: new.to_owned() })
     }
@@ -124,15 +124,14 @@ impl Admin {
     /// # Errors
     /// `Conflict` if the lock epoch is not the expected one; `NoTable`; `NeedsUpgrade`.
     pub fn change_mark<'f>(&'f self, name: &'f str, mark: Mark) -> Boxed<'f, ()> {
-        let (level, alteration) = match mark {
-            Mark::Protected(is_on) if database_number(name).is_some() => {
-                (FormatLevel::SAFE_DEFAULTS, Alteration::Protection(is_on))
-            }
-            Mark::Protected(is_on) => (FormatLevel::PROTECTED_TABLES, Alteration::Protection(is_on)),
-            Mark::LockEpoch { old, new } => (FormatLevel::EXPLICIT_LOCKS, Alteration::LockEpoch { old, new }),
+        let alteration = match mark {
+            Mark::Protected(is_on) => Alteration::Protection(is_on),
+            Mark::LockEpoch { old, new } => Alteration::LockEpoch { old, new },
         };
         Box::pin(async move {
-            self.router.require_level(level).await?;
+            if matches!(alteration, Alteration::Protection(_)) && database_number(name).is_some() {
+                self.router.require_level(FormatLevel::SAFE_DEFAULTS).await?;
+            }
             alter(self, name, alteration).await
         })
     }

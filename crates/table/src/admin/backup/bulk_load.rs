@@ -97,14 +97,12 @@ impl Admin {
             {
                 drop(changing);
                 let name = schema.name().to_owned();
-                self.check_schema_supported(&schema).await?;
                 self.try_create(schema).await?;
                 return self.bulk_load_in_place(&name).await;
             }
             let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
             let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
             if there.is_none() && *schema.placement() != Placement::Local && self.directory.has_groups() {
-                self.check_schema_supported(&schema).await?;
                 return self.begin_placed(changing, schema).await;
             }
             let schema = schema.alter().placement(Placement::Local).build()?;
@@ -299,9 +297,6 @@ impl<'c> BulkLoad<'c> {
     /// # Errors
     /// `DiscFull`, `Store`, `OutcomeUnknown`.
     pub async fn put(&mut self, rows: &[Row]) -> Result<(), TableError> {
-        if rows.iter().any(Row::has_field_expiry) {
-            self.table.require_field_expiry().await?;
-        }
         let (now_ms, limits) = (self.table.now_ms(), self.admin.local.store().limits());
         let is_hidden = matches!(self.way, LoadMode::Aside { .. } | LoadMode::Reserved { .. });
         let is_reserved = matches!(self.way, LoadMode::Reserved { .. });

@@ -19,14 +19,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon_control::FormatLevel;
 use mnemon_store::{StoreError, TableId};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::router::Peer;
 use crate::router::row_transfer::random_number;
 use crate::schema::Schema;
 use message::{Captured, Wanted};
@@ -86,7 +84,7 @@ impl Admin {
     /// node's name.
     ///
     /// # Errors
-    /// `NoQuorum` if a replicated table could not be captured; `NeedsUpgrade`, `Loading`.
+    /// `NoQuorum` if a replicated table could not be captured; `Loading`.
     pub fn cut<'f>(&'f self, node: &'f str, names: Option<&'f [String]>) -> Boxed<'f, Cut> {
         Box::pin(async move {
             let cut = Cut::partial(self, node, names).await?;
@@ -103,7 +101,7 @@ impl Admin {
         let wanted = Wanted { pieces: pieces.collect(), local: names.map(<[_]>::to_vec) };
         let mut absent = vec![node.to_owned()];
         let mut joining = vec![Participant::join(self.shared(), node.to_owned(), None, wanted.clone())];
-        for (name, peer) in self.backup_peers().await? {
+        for (name, peer) in self.router.other_members() {
             absent.push(name.clone());
             joining
                 .extend(peer.map(|peer| Participant::join(self.shared(), name, Some(peer), wanted.clone())));
@@ -165,22 +163,13 @@ impl Admin {
         }
         Ok(layouts)
     }
-
-    /// The other members of the cluster by name, each with its peer if it is reachable.
-    ///
-    /// # Errors
-    /// `NeedsUpgrade` if a member does not support cluster backups.
-    pub async fn backup_peers(&self) -> Result<Vec<(String, Option<Peer>)>, TableError> {
-        self.router.require_level(FormatLevel::CLUSTER_BACKUPS).await?;
-        Ok(self.router.other_members())
-    }
 }
 
 impl Cut {
     /// Like [`Admin::cut`], but leaves out the replicated tables that cannot be captured in time.
     ///
     /// # Errors
-    /// `NoQuorum` if the cluster has none; `NeedsUpgrade`, `Loading`.
+    /// `NoQuorum` if the cluster has none; `Loading`.
     pub fn partial<'f>(admin: &'f Admin, node: &'f str, names: Option<&'f [String]>) -> Boxed<'f, Self> {
         Box::pin(async move {
             let (deadline, mut local_retries) = (Instant::now() + RETRY_FOR, LOCAL_RETRIES);

@@ -20,14 +20,10 @@ impl Admin {
                 .placement(Placement::Local)
                 .build();
         };
-        let is_protected =
-            schema.is_protected() && self.router.has_level(mnemon_control::FormatLevel::PROTECTED_TABLES);
-        let fitted = fitted.protected(is_protected);
         match schema.placement().named_nodes() {
             Some(names) if !names.iter().all(|name| nodes.contains(name)) => {
                 fitted.placement(Placement::Count(u16::try_from(names.len()).unwrap_or(u16::MAX))).build()
             }
-            _ if is_protected != schema.is_protected() => fitted.build(),
             _ => Ok(schema.clone()),
         }
     }

@@ -65,7 +65,6 @@ impl Admin {
                 check_enough_nodes(self, &name, schema.placement()).await?;
             }
         }
-        self.check_schema_supported(&schema).await?;
         let until = Instant::now() + within;
         loop {
             match self.try_create(schema.clone()).await {

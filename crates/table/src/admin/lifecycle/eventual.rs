@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{GuardedChange, SchemaJob};
 
@@ -37,7 +36,6 @@ impl Admin {
         schema: Schema,
     ) -> Result<u64, TableError> {
         let name = source.name();
-        self.allocator(name)?.require_level(FormatLevel::EVENTUAL_ATTRIBUTES).await?;
         let rows = self.directory.get(name)?.count_rows().await?;
         let change = |goal: &Schema| {
             if goal == source { Ok(schema) } else { Err(TableError::Transforming(name.to_owned())) }

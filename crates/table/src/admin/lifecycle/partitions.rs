@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use mnemon_control::{AttemptId, FormatLevel, Verdict};
+use mnemon_control::{AttemptId, Verdict};
 use mnemon_store::{SchemaChange, StoreError, TableId};
 
 use super::reservation::{Claim, ReservedName};
 use crate::admin::Admin;
-use crate::admin::jobs::{IfBusy, JobGoal};
+use crate::admin::jobs::JobGoal;
 use crate::admin::migration::Duplicates;
 use crate::boxed::Boxed;
 use crate::directory::{Located, PARTITIONS, PartitionLayout, Partitioned, parent_of, spread, table_named};
@@ -44,17 +44,10 @@ impl Admin {
         if self.directory().group_of(&name).is_some() || self.directory().user_replica(&name).is_some() {
             return Err(TableError::TableExists(name));
         }
-        let submitted = if self.router.has_level(FormatLevel::RESUMED_JOBS) {
-            // Without a quorum, fail before the outcome becomes unknown.
-            self.groups().main(&name)?.read().await?;
-            self.submit_goal(&name, &JobGoal::Create(Box::new(schema)), self.allocator(&name)?.own_name())
-                .await?
-        } else {
-            let create =
-                |admin: Arc<Self>, attempt, _| async move { admin.attempt_creation(&schema, attempt).await };
-            self.start_own_job(&name, "create".to_owned(), IfBusy::GiveUp, create).await?
-        };
-        match submitted {
+        // Without a quorum, fail before the outcome becomes unknown.
+        self.groups().main(&name)?.read().await?;
+        let goal = JobGoal::Create(Box::new(schema));
+        match self.submit_goal(&name, &goal, self.allocator(&name)?.own_name()).await? {
             Some(job) => self.await_job(&name, job).await,
             None => Err(TableError::TableExists(name)),
         }

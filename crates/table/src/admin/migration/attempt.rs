@@ -1,7 +1,7 @@
 //! One attempt of a job that changes a table's layout. It moves the table's whole group if possible, and otherwise
 //! prepares a target and runs the migration.
 
-use mnemon_control::{AttemptId, FormatLevel, JobChange, Verdict};
+use mnemon_control::{AttemptId, JobChange, Verdict};
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::plan::{LayoutChange, Plan};
@@ -30,8 +30,6 @@ impl Admin {
                 if self.directory().is_replicated(name) { None } else { Some(self.changing.lock().await) };
             progress.enter("preparing", 0);
             let Some(plan) = self.plan(name, change).await? else { return Ok(Verdict::Done) };
-            // The schema may have changed since the job was submitted.
-            self.check_schema_supported(&plan.after).await?;
             if plan.keeps_rows && self.move_whole_group(&plan, attempt, progress).await? {
                 plan.source.ask(Request::Alter(Alteration::Placed(plan.after.placement().clone()))).await?;
                 return Ok(Verdict::Done);
@@ -85,7 +83,7 @@ impl Admin {
             return Ok(());
         };
         let is_undone = !self.allocator(name)?.nodes(group).iter().any(|node| wanted.contains(node));
-        if is_decided && is_undone && self.router.has_level(FormatLevel::RESUMED_JOBS) {
+        if is_decided && is_undone {
             log.record(JobChange::Undecide(attempt)).await?;
         }
         Ok(())

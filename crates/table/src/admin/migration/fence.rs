@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use mnemon_control::{FENCE_LIMIT, FormatLevel};
+use mnemon_control::FENCE_LIMIT;
 use tokio::time::{Instant, timeout_at};
 
 use super::fencing::MoveFence;
@@ -84,8 +84,7 @@ impl<'m> Migration<'m> {
     fn fence_limit(&self, copying: &Copying<'m>) -> Option<Duration> {
         let is_limited = copying.fenced.is_none()
             && copying.lifted_fences < LIFTED_MAX
-            && !matches!(copying.target, Target::Staged(_))
-            && self.admin.router.has_level(FormatLevel::REPEATED_FENCES);
+            && !matches!(copying.target, Target::Staged(_));
         is_limited.then(|| FENCE_LIMIT * (1 << copying.lifted_fences))
     }
 

@@ -118,7 +118,6 @@ impl Admin {
                 self.await_earlier_job(name).await?;
                 let change = change()?;
                 let Some(plan) = self.plan(name, &change).await? else { return Ok(()) };
-                self.check_schema_supported(&plan.after).await?;
                 if change.is_eventual && !plan.is_local() {
                     self.router.require_level(FormatLevel::SAFE_DEFAULTS).await?;
                 }

@@ -45,7 +45,7 @@ impl Admin {
     /// eventual, or rows that it should keep are lost.
     ///
     /// # Errors
-    /// `NoTable`, `NoQuorum`, `NeedsUpgrade`; `Transforming` if another job is changing the table.
+    /// `NoTable`, `NoQuorum`; `Transforming` if another job is changing the table.
     pub fn replace_rows<'f>(
         &'f self,
         schema: &'f Schema,

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use mnemon_control::{AttemptId, FormatLevel, Verdict};
+use mnemon_control::{AttemptId, Verdict};
 use mnemon_store::SchemaJob;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -20,10 +20,10 @@ use crate::admin::Admin;
 use crate::admin::alter::moving::RowMapping;
 use crate::admin::jobs::IfBusy;
 use crate::admin::lifecycle::reservation::{Claim, Replaces};
-use crate::directory::{Moving, database_number};
+use crate::directory::Moving;
 use crate::error::TableError;
 use crate::router::remote::{FencePurpose, StagingStep};
-use crate::schema::{Consistency, Placement, Schema};
+use crate::schema::{Consistency, Schema};
 use crate::table::Table;
 
 /// The source of a table's new rows.
@@ -78,46 +78,15 @@ impl Admin {
         .await
     }
 
-    /// Refuses a replicated schema that an older node could not read, or would read only in part.
-    pub(in crate::admin) async fn check_schema_supported(&self, schema: &Schema) -> Result<(), TableError> {
-        if *schema.placement() == Placement::Local {
-            return Ok(());
-        }
-        if schema.index_specs().iter().any(|index| !index.is_plain()) {
-            self.router.require_level(FormatLevel::INDEX_KINDS).await?;
-        }
-        if schema.partitions().is_some() && schema.has_unique_index() {
-            self.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
-        }
-        if schema.has_disc_only_replica()
-            || !schema.placement().storages().is_empty()
-            || schema.annotation().is_some()
-        {
-            self.router.require_level(FormatLevel::REPLICA_STORAGE).await?;
-        }
-        if schema.is_collated() {
-            self.router.require_level(FormatLevel::COLLATIONS).await?;
-        }
-        if !schema.migrations().is_empty() {
-            self.router.require_level(FormatLevel::MIGRATIONS).await?;
-        }
-        Ok(())
-    }
-
     /// Starts a rewrite in a task.
     ///
     /// # Errors
-    /// `NeedsUpgrade`, `NoQuorum`; `Transforming` if another job of the table is stalled.
+    /// `NoQuorum`; `Transforming` if another job of the table is stalled.
     pub(super) async fn start_rewrite(&self, rewrite: Rewrite) -> Result<RewriteTask, TableError> {
         let name = rewrite.source.name();
-        if let Some(schema) = &rewrite.schema {
-            self.check_schema_supported(schema).await?;
-        }
         self.await_earlier_job(name).await?;
-        let (allocator, table) = (self.allocator(name)?, self.directory.get(name)?);
-        if table.partitions().is_none() && (table.is_remote() || database_number(name).is_some()) {
-            allocator.require_level(FormatLevel::STAGING).await?;
-        }
+        self.allocator(name)?;
+        self.directory.get(name)?;
         Ok(tokio::spawn(self.shared().run_rewrite(rewrite)))
     }
 

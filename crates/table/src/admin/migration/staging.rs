@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::{Check, Commit, Group, GuardedChange, NewTable, StoreError};
 use tokio::sync::Mutex;
 
@@ -101,11 +100,8 @@ impl Admin {
         }
         let stored = StoredDefinition::parse(replica.id(), Arc::new(definition.to_vec()))?;
         let group = self.groups().of_store(replica.store()).ok_or(StoreError::Closed)?;
-        // The session of an earlier job may be on a node that is down. Older versions reserve rows without a job.
-        let may_revoke = self.allocator(&replica.name())?.format_level() >= FormatLevel::STAGING;
-        for earlier in tables_named(replica.store(), &replica.name())
-            .filter(|table| may_revoke && *table != replica.id())
-        {
+        // The session of an earlier job may be on a node that is down.
+        for earlier in tables_named(replica.store(), &replica.name()).filter(|table| *table != replica.id()) {
             group.change_guarded(GuardedChange::Revoke(earlier)).await?;
         }
         let new = NewTable { number: None, ..new_table(stored.schema())? };

@@ -46,9 +46,6 @@ impl Target<'_> {
 
     /// Applies changes, each of which has another key.
     pub(super) async fn write(&mut self, source: &Table, changes: &[RowChange]) -> Result<(), TableError> {
-        if changes.iter().any(|change| matches!(change, RowChange::Put(row) if row.has_field_expiry())) {
-            source.require_field_expiry().await?;
-        }
         self.check_lengths(changes)?;
         if let Self::Partitions(partitions) = self {
             changes.iter().for_each(|change| partitions.duplicates.record(change));

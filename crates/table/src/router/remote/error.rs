@@ -196,7 +196,7 @@ impl Router {
     /// Converts the error of a write to the most exact form that all nodes can decode.
     pub(crate) fn remote_error(&self, error: TableError) -> RemoteError {
         match error {
-            TableError::OutOfMemory(shortage) if self.has_level(FormatLevel::MEMORY_BUDGET) => {
+            TableError::OutOfMemory(shortage) if self.has_level(FormatLevel::SAFE_DEFAULTS) => {
                 RemoteError::OutOfMemory(shortage)
             }
             other => other.into(),

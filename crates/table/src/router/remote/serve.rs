@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use mnemon_control::FormatLevel;
 use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 
 use super::error::RemoteError;
@@ -26,12 +25,9 @@ impl Catalog {
     pub fn serve<'f>(&'f self, request: &'f [u8], max_bytes: usize) -> BoxFuture<'f, Option<Vec<u8>>> {
         Box::pin(async move {
             let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
-            // An older caller cannot decode the error of this limit.
-            let search_bytes =
-                if self.router.has_level(FormatLevel::SEARCH_STREAMS) { max_bytes } else { usize::MAX };
             let serve = |table: Arc<Table>| {
                 let Envelope { schema, request, .. } = &envelope;
-                limit_searches(search_bytes, async move { table.serve(*schema, request).await })
+                limit_searches(max_bytes, async move { table.serve(*schema, request).await })
             };
             let reply = match self.directory().admit(&envelope.address.to, envelope.address.group) {
                 Some(table) if envelope.request.is_plain() => {

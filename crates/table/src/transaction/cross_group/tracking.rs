@@ -82,12 +82,6 @@ impl Drop for TrackedMessage {
 }
 
 impl Catalog {
-    /// Whether all nodes of the cluster support receipts.
-    #[must_use]
-    pub fn has_receipts(&self) -> bool {
-        self.router.has_level(FormatLevel::RECEIPTS)
-    }
-
     /// Whether all nodes of the cluster support several receipts in one commit.
     #[must_use]
     pub fn has_batches(&self) -> bool {
@@ -97,7 +91,7 @@ impl Catalog {
     /// Starts tracking a message that is about to be sent to a replica. Returns `None` if the group keeps no receipts.
     #[must_use]
     pub fn track_message(&self, group: u32) -> Option<TrackedMessage> {
-        (self.directory().is_raft_group(group) && self.has_receipts()).then(|| {
+        self.directory().is_raft_group(group).then(|| {
             let slots = self.router.coordinators.slots.clone();
             // Take the slot first, so that the numbers of its messages increase.
             let slot = slots.lock().take();
