@@ -3,6 +3,7 @@
 mod commit_160b4ca2;
 mod commit_6a8ab51;
 mod commit_a1d9499a;
+mod level_17;
 mod rows;
 mod tables;
 #[cfg(target_os = "linux")]

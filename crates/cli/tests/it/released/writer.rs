@@ -9,7 +9,7 @@ use redis::Connection;
 use super::commit_160b4ca2::{PATCHED, PATCHED_ROWS, filler, has_group, has_patch};
 use super::rows::{LARGE, PHASES, Stored, TERMS, YEAR_2100_MS, ask};
 use super::tables::{INDEXED, TABLES, USERS};
-use super::{NODES, commit_160b4ca2, commit_a1d9499a, connect_all, fixture, node_command};
+use super::{NODES, commit_160b4ca2, commit_a1d9499a, connect_all, fixture, level_17, node_command};
 use crate::backup::done;
 use crate::cluster::is_ready;
 use crate::data::place;
@@ -82,6 +82,32 @@ fn write_the_fixture_of_160b4ca2() {
     change_patched_tables(client, 2);
     writer.retire(client, 2);
     writer.finish(nodes);
+}
+
+#[test]
+#[ignore = "rewrites the fixture"]
+fn write_the_fixture_of_level_17() {
+    let writer = Writer::new(commit_160b4ca2::COMMIT);
+    let nodes = writer.start(&["--max-format-level", "17", "--default-durability", "commit"]);
+    let (client, mut placing) = (&mut connect_all(&nodes)[0], nodes[0].connect());
+    for (table, copies) in level_17::TABLES {
+        ask(client, &format!("T.CREATE {table} COPIES {copies}"));
+        ask(client, &format!("T.WRITE {table} [1,1]"));
+    }
+    writer.machines[2].set_slow_disc(600_000);
+    placing.send("T.PLACE moving COPIES n1,n3\r\n");
+    wait_until(|| !ask(client, "T.CHANGES").is_empty());
+    nodes[2].signal("KILL");
+    for (table, _) in level_17::TABLES {
+        wait_until(|| redis::cmd("T.WRITE").arg(table).arg("[2,2]").exec(client).is_ok());
+    }
+    // The group of `moving` keeps its replica on n2, because n3 never receives the rows.
+    nodes[..2].iter().for_each(|node| node.signal("STOP"));
+    drop(nodes);
+    for name in NODES {
+        drop(fs::remove_dir_all(level_17::directory_of(name)));
+        mnemon_testkit::pack_fixture(&writer.place.join(name), &level_17::directory_of(name));
+    }
 }
 
 struct Writer {
