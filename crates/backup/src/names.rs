@@ -1,5 +1,7 @@
 //! Default backup names, made of the node name and the time.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use crate::create::random_id;
 
 /// The name prefix of scheduled backups. Retention removes only these.
@@ -8,7 +10,8 @@ pub const SCHEDULED: &str = "scheduled-";
 /// The name suffix of a scheduled backup from which some tables are missing.
 pub(crate) const PARTIAL: &str = "-partial";
 
-const DAY_MS: u64 = 86_400_000;
+/// The end of the year 9999, which is the last time that `humantime` can format.
+const LAST_MS: u64 = 253_402_300_799_999;
 
 /// The name of a backup that was requested without one.
 pub(crate) fn default_name(node: &str, now_ms: u64) -> String {
@@ -30,12 +33,10 @@ pub(crate) fn is_scheduled(node: &str, name: &str) -> bool {
 /// The time in the name of a scheduled backup of the node.
 pub(crate) fn scheduled_ms(node: &str, name: &str) -> Option<u64> {
     let time = name.strip_prefix(&scheduled_prefix(node)).filter(|_| is_scheduled(node, name))?;
-    let part = |start: usize, digits: usize| time.get(start..start + digits)?.parse::<u64>().ok();
-    let (year, month) = (part(0, 4)?, usize::try_from(part(4, 2)?).ok()?);
-    let earlier_years = (1970..year).flat_map(month_days);
-    let earlier_months = month_days(year).into_iter().take(month.checked_sub(1)?);
-    let days = earlier_years.chain(earlier_months).sum::<u64>() + part(6, 2)?.checked_sub(1)?;
-    Some(days * DAY_MS + (part(9, 2)? * 3_600 + part(11, 2)? * 60 + part(13, 2)?) * 1_000 + part(16, 3)?)
+    let [year, month, day, hour, minute, second, ms] =
+        [0..4, 4..6, 6..8, 9..11, 11..13, 13..15, 16..TIME_LEN].map(|digits| &time[digits]);
+    let time = humantime::parse_rfc3339(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}.{ms}Z"));
+    time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
 }
 
 /// Whether the name marks a scheduled backup from which some tables are missing.
@@ -70,8 +71,8 @@ const TIME_LEN: usize = 19;
 
 /// Formats milliseconds since the epoch as `20261121-084255-123`, in UTC.
 fn time_text(ms: u64) -> String {
-    let [year, month, day, hour, minute, second] = parts(ms);
-    format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}{second:02}-{:03}", ms % 1_000)
+    let text = humantime::format_rfc3339_millis(system_time(ms)).to_string();
+    text.replace(['-', ':', 'Z'], "").replace(['T', '.'], "-")
 }
 
 /// Formats milliseconds since the epoch as `2026-11-21 08:42:55`, in UTC.
@@ -81,45 +82,11 @@ fn time_text(ms: u64) -> String {
 /// ```
 #[must_use]
 pub fn moment_text(ms: u64) -> String {
-    let [year, month, day, hour, minute, second] = parts(ms);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
+    humantime::format_rfc3339_seconds(system_time(ms)).to_string().replace('T', " ").replace('Z', "")
 }
 
-/// Year, month, day, hour, minute, second.
-fn parts(ms: u64) -> [u64; 6] {
-    let (year, month, day) = date(ms / DAY_MS);
-    let of_day = ms % DAY_MS / 1_000;
-    [year, month, day, of_day / 3_600, of_day / 60 % 60, of_day % 60]
-}
-
-/// Year, month and day of a day counted from the epoch, in the Gregorian calendar.
-fn date(day: u64) -> (u64, u64, u64) {
-    // Skip whole 400-year cycles, so that the loop below is short for any input.
-    const CYCLE_DAYS: u64 = 146_097;
-    let mut year = 1970 + day / CYCLE_DAYS * 400;
-    let mut rest = day % CYCLE_DAYS;
-    loop {
-        let days: u64 = month_days(year).iter().sum();
-        if rest < days {
-            break;
-        }
-        rest -= days;
-        year += 1;
-    }
-    let mut month = 1;
-    for days in month_days(year) {
-        if rest < days {
-            break;
-        }
-        rest -= days;
-        month += 1;
-    }
-    (year, month, rest + 1)
-}
-
-fn month_days(year: u64) -> [u64; 12] {
-    let is_leap = year.is_multiple_of(4) && !year.is_multiple_of(100) || year.is_multiple_of(400);
-    [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
+fn system_time(ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(ms.min(LAST_MS))
 }
 
 #[cfg(test)]
@@ -134,6 +101,7 @@ mod tests {
         assert_eq!(time_text(1_795_250_575_123), "20261121-084255-123");
         assert_eq!(time_text(4_107_542_400_000), "21000301-000000-000");
         assert_eq!(time_text(1_735_689_599_000).len(), TIME_LEN);
+        assert_eq!(time_text(u64::MAX), "99991231-235959-999");
     }
 
     #[test]
@@ -142,6 +110,7 @@ mod tests {
             assert_eq!(scheduled_ms("n1", &(scheduled("n1", ms) + PARTIAL)), Some(ms));
         }
         assert_eq!(scheduled_ms("n1", &scheduled("n2", 5)), None);
+        assert_eq!(scheduled_ms("n1", "scheduled-n1-20261321-084255-123"), None);
     }
 
     #[test]

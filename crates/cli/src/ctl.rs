@@ -28,6 +28,7 @@ use mnemon_http::api::{
     Audit, BackupStatus, Cancelled, Client, Clients, ClusterTableSummary, ClusterTables, Disc, Leave, Nodes,
     Placement, Splits, Status, Table, Tree,
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 use self::backup::BackupCommand;
@@ -289,11 +290,8 @@ fn all_clients(target: &Target) -> Result<Vec<Client>, CliError> {
 
 /// Percent-encodes a name for use in a URL.
 fn percent_encode(name: &str) -> String {
-    let sign = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
-        other => format!("%{other:02X}"),
-    };
-    name.bytes().map(sign).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(name, RESERVED).to_string()
 }
 
 fn format_fields(pairs: Vec<(&str, String)>) -> String {

@@ -48,20 +48,18 @@ pub(crate) fn seconds(range: impl RangeBounds<u64>) -> impl Fn(&str) -> Result<u
     move |text| match parse_seconds(text) {
         Some(seconds) if (least..=most).contains(&seconds) => Ok(seconds),
         Some(seconds) => Err(format!("{seconds} is not in {least}..={most} seconds")),
-        None => Err("expected a number of seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned()),
+        None => {
+            Err("expected a whole number of seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned())
+        }
     }
 }
 
 fn parse_seconds(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase().replace("min", "m");
-    let add = |total: u64, part: &str| {
-        let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
-        let (number, unit) =
-            units.iter().find_map(|(sign, unit)| Some((part.strip_suffix(*sign)?, *unit)))?;
-        total.checked_add(number.trim().parse::<u64>().ok()?.checked_mul(unit)?)
-    };
-    let mut parts = text.trim().split_inclusive(char::is_alphabetic).peekable();
-    text.trim().parse().ok().or_else(|| parts.peek().is_some().then(|| parts.try_fold(0, add))?)
+    text.trim().parse().ok().or_else(|| {
+        // `humantime` would read `M` as months.
+        let duration = humantime::parse_duration(&text.to_ascii_lowercase()).ok()?;
+        (duration.subsec_nanos() == 0).then_some(duration.as_secs())
+    })
 }
 
 /// Makes an argument expand `~/` if its value is a path.
@@ -127,10 +125,10 @@ mod tests {
 
     #[test]
     fn a_duration_may_have_units_in_any_case() {
-        for text in ["86400", "24h", "1D", "1440 min", "23H 59m 60s"] {
+        for text in ["86400", "24h", "1D", "1440 min", "1440M", "23H 59m 60s", "23.5h30m"] {
             assert_eq!(seconds(..)(text), Ok(86_400), "{text}");
         }
-        for text in ["", "h", "-1", "1.5h", "500ms", "1h30", "2h", "99999999999999999999d"] {
+        for text in ["", "h", "-1", "1.5s", "500ms", "1h30", "2h", "99999999999999999999d"] {
             assert!(seconds(1..=3_600)(text).is_err(), "{text}");
         }
     }

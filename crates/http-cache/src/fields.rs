@@ -3,6 +3,7 @@
 //! That library compares directives case-sensitively, ignores lines that are not ASCII, and keeps only one line of a repeated field when
 //! it copies headers. Requests and responses are normalised before it sees them.
 
+use percent_encoding::{AsciiSet, percent_encode};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// Fields that are lists of directives.
@@ -68,15 +69,7 @@ fn normalised(headers: &HeaderMap, field: &HeaderName) -> Option<HeaderValue> {
 
 /// Percent-encodes the bytes of a URL that are not ASCII, as browsers do.
 fn percent_encoded(url: &HeaderValue) -> Option<HeaderValue> {
-    let mut encoded = Vec::with_capacity(url.len());
-    for &byte in url.as_bytes() {
-        if byte.is_ascii() {
-            encoded.push(byte);
-        } else {
-            encoded.extend_from_slice(format!("%{byte:02X}").as_bytes());
-        }
-    }
-    HeaderValue::from_bytes(&encoded).ok()
+    percent_encode(url.as_bytes(), &AsciiSet::EMPTY).to_string().parse().ok()
 }
 
 #[cfg(test)]

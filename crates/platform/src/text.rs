@@ -8,20 +8,13 @@ use std::io;
 /// # Errors
 /// `InvalidData` for any other encoding. The message does not quote the text, which may be a secret.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.to_vec()).ok(),
-    };
-    let cause = "the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
-    let text = text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, cause))?;
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let cause = "the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+    }
     let parts = text.trim_start_matches('\u{feff}').split("\r\n");
     Ok(parts.map(|part| part.replace('\r', "\n")).collect::<Vec<_>>().join("\r\n"))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
 #[cfg(test)]
