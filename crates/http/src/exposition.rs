@@ -5,6 +5,8 @@
 
 use std::fmt::{Display, Write};
 
+use crate::monitored_node::Bucket;
+
 /// The media type of the text.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -63,6 +65,24 @@ impl Metric<'_> {
             self.text.push('}');
         }
         let _ = writeln!(self.text, " {value}");
+    }
+
+    /// Writes the samples of a histogram. `longer` counts the durations beyond the last bucket.
+    pub(crate) fn histogram(
+        &mut self,
+        labels: &[(&str, &str)],
+        buckets: &[Bucket],
+        longer: u64,
+        sum_seconds: f64,
+    ) {
+        let bounded = buckets.iter().map(|bucket| (bucket.up_to_seconds.to_string(), bucket.count));
+        let mut total = 0;
+        for (bound, count) in bounded.chain([("+Inf".to_owned(), longer)]) {
+            total += count;
+            self.sample("_bucket", &[labels, &[("le", bound.as_str())]].concat(), total);
+        }
+        self.sample("_sum", labels, sum_seconds);
+        self.sample("_count", labels, total);
     }
 }
 

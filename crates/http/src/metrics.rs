@@ -226,17 +226,8 @@ fn write_latency_metrics(latencies: &[Latency], text: &mut Exposition) {
     let help =
         "Command latency, including waits. Fast commands are sampled 1 in 64 and weighted accordingly.";
     let mut metric = text.metric("mnemon_resp_command_duration_seconds", Kind::Histogram, help);
-    for latency in latencies {
-        let family = ("family", latency.family);
-        let mut total = 0;
-        for bucket in &latency.buckets {
-            total += bucket.count;
-            metric.sample("_bucket", &[family, ("le", &bucket.up_to_seconds.to_string())], total);
-        }
-        total += latency.longer;
-        metric.sample("_bucket", &[family, ("le", "+Inf")], total);
-        metric.sample("_sum", &[family], latency.sum_seconds);
-        metric.sample("_count", &[family], total);
+    for Latency { family, buckets, longer, sum_seconds } in latencies {
+        metric.histogram(&[("family", family)], buckets, *longer, *sum_seconds);
     }
 }
 

@@ -5,7 +5,8 @@
 //! controls every source of waiting and concurrency. `clippy-in-nodes.toml` forbids the direct calls.
 //!
 //! Files are covered by `mnemon_disc::volume`. [`text`] decodes the text files of any operating system, and
-//! [`system`] reports the resources of the process. [`ByteQuota`] bounds the bytes in a queue.
+//! [`system`] reports the resources of the process. [`ByteQuota`] bounds the bytes in a queue, and
+//! [`Histogram`] counts latencies.
 
 mod blocking;
 mod boot_clock;
@@ -13,6 +14,7 @@ mod byte_quota;
 pub mod channel;
 mod condvar;
 pub mod files;
+mod histogram;
 mod lock;
 pub mod net;
 mod runtime;
@@ -26,6 +28,7 @@ pub use blocking::{BlockingTask, spawn_blocking, spawn_blocking_on};
 pub use boot_clock::{boot_instant, since_boot};
 pub use byte_quota::{ByteQuota, ByteShare};
 pub use condvar::Condvar;
+pub use histogram::Histogram;
 pub use lock::lock_blocking;
 pub use runtime::{ThreadRuntime, block_on};
 pub use simulation::{Simulation, is_simulated};

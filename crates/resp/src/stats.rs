@@ -4,7 +4,6 @@
 mod commands;
 mod errors;
 mod latency;
-mod percentiles;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use mnemon_platform::Histogram;
+
 /// The number of buckets in the latency histogram. Bucket `n` counts latencies below 2ⁿ µs.
 pub const LATENCY_BUCKETS: usize = 32;
 
@@ -62,7 +64,7 @@ pub struct Counters {
     largest_group: AtomicU64,
     sync_us: AtomicU64,
     longest_sync_us: AtomicU64,
-    sync_classes: [AtomicU64; LATENCY_BUCKETS],
+    sync_classes: Histogram<0, { LATENCY_BUCKETS as u8 - 1 }>,
     segments_opened: AtomicU64,
 }
 
@@ -83,10 +85,7 @@ impl Counters {
         self.largest_group.fetch_max(entries, Ordering::Relaxed);
         self.sync_us.fetch_add(took_us, Ordering::Relaxed);
         self.longest_sync_us.fetch_max(took_us, Ordering::Relaxed);
-        let class = (u64::BITS - took_us.leading_zeros()) as usize;
-        if let Some(count) = self.sync_classes.get(class.min(LATENCY_BUCKETS - 1)) {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
+        self.sync_classes.record(took_us, 1);
     }
 
     pub(crate) fn opened_segment(&self) {
@@ -111,7 +110,7 @@ impl Counters {
             largest_group: value(&self.largest_group),
             sync_us: value(&self.sync_us),
             longest_sync_us: value(&self.longest_sync_us),
-            sync_classes: std::array::from_fn(|class| self.sync_classes.get(class).map_or(0, value)),
+            sync_classes: Histogram::counts([&self.sync_classes]).try_into().expect("the sizes are equal"),
             segments_opened: value(&self.segments_opened),
         }
     }

@@ -59,15 +59,8 @@ pub(super) fn write_disc_metrics(facts: &DiscStatistics, text: &mut Exposition) 
 fn write_sync_metrics(facts: &DiscStatistics, text: &mut Exposition) {
     let help = "Log sync latency.";
     let mut metric = text.metric("mnemon_disc_sync_duration_seconds", Kind::Histogram, help);
-    let mut total = 0;
-    for bucket in &facts.sync_buckets {
-        total += bucket.count;
-        metric.sample("_bucket", &[("le", &bucket.up_to_seconds.to_string())], total);
-    }
     // The sync count and the buckets are not updated atomically, so a sync that has just finished may be
     // missing from either.
-    let syncs = facts.syncs.max(total);
-    metric.sample("_bucket", &[("le", "+Inf")], syncs);
-    metric.sample("_sum", &[], facts.sync_seconds);
-    metric.sample("_count", &[], syncs);
+    let longer = facts.syncs.saturating_sub(facts.sync_buckets.iter().map(|bucket| bucket.count).sum());
+    metric.histogram(&[], &facts.sync_buckets, longer, facts.sync_seconds);
 }

@@ -39,7 +39,7 @@ impl Measurement {
         let Some(command) = COMMANDS.get(self.place) else { return };
         let (host, took_ns) = (session.host(), u64::try_from(self.took.as_nanos()).unwrap_or(u64::MAX));
         if self.weight > 0 {
-            stats.latencies.record(command.family, self.took, self.weight.into());
+            stats.latencies.record(command.family, took_ns, self.weight.into());
             stats.per_command.add_time(self.place, took_ns, self.weight.into());
         }
         if self.sample_weight > 0

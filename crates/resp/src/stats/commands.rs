@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::percentiles::Durations;
+use mnemon_platform::Histogram;
+
 use crate::command::COMMANDS;
 
 /// The counters of one command.
@@ -12,7 +13,8 @@ struct Row {
     failed: AtomicU64,
     rejected: AtomicU64,
     time_ns: AtomicU64,
-    durations: Durations,
+    /// Nanoseconds, up to 69 s. With 16 buckets per power of two, a percentile is at most 6.25 % too high.
+    durations: Histogram<4, 36>,
 }
 
 /// One thread's counters for all commands. Only that thread writes them, so a load and a store are enough.
@@ -81,7 +83,7 @@ impl CommandCounters {
     ) -> Vec<(&'static str, [u64; 3])> {
         let timed = COMMANDS.iter().enumerate().filter_map(|(place, command)| {
             let durations = sets.clone().filter_map(|set| Some(&set.0.get(place)?.durations));
-            Some((command.name, Durations::percentiles_ns(durations)?))
+            Some((command.name, Histogram::quantiles(durations, [0.5, 0.99, 0.999])?))
         });
         timed.collect()
     }

@@ -1,26 +1,27 @@
 //! Command latency histograms with fixed buckets, one per command family.
 //!
-//! A sampled command is weighted by the number of commands it represents. Invariants: recording takes no lock
-//! and does not allocate, and a command that is not timed costs nothing here.
+//! A sampled command is weighted by the number of commands it represents. Invariants: recording takes no lock,
+//! and a command that is not timed costs nothing here.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+
+use mnemon_platform::Histogram;
 
 use crate::command::Family;
 
 /// Upper bound of the first bucket in nanoseconds. Each further bound is twice the previous one.
 const FIRST_NS: u64 = 250;
 /// Number of buckets. The last one ends at 2.1 s.
-const BUCKETS: usize = 24;
+const BUCKETS: u8 = 24;
 
 /// A histogram for each family of commands.
 #[derive(Debug, Default)]
-pub(crate) struct Latencies([Histogram; Family::ALL.len()]);
+pub(crate) struct Latencies([Durations; Family::ALL.len()]);
 
 #[derive(Debug, Default)]
-struct Histogram {
-    buckets: [AtomicU64; BUCKETS],
-    longer: AtomicU64,
+struct Durations {
+    /// Multiples of [`FIRST_NS`]. The last count is that of the durations beyond all buckets.
+    steps: Histogram<0, BUCKETS>,
     sum_ns: AtomicU64,
 }
 
@@ -38,41 +39,28 @@ pub struct FamilyLatency {
 }
 
 impl Latencies {
-    /// Records a duration that represents `weight` commands. Each set has a single writer, so no atomic
-    /// read-modify-write is needed.
-    pub(crate) fn record(&self, family: Family, took: Duration, weight: u64) {
-        let Some(histogram) = self.0.get(family as usize) else { return };
-        let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let count = |counter: &AtomicU64, by: u64| {
-            counter.store(counter.load(Relaxed).wrapping_add(by), Relaxed);
-        };
-        count(histogram.buckets.get(bucket(took_ns)).unwrap_or(&histogram.longer), weight);
-        count(&histogram.sum_ns, took_ns.saturating_mul(weight));
+    /// Records a duration that represents `weight` commands. Each set has a single writer.
+    pub(crate) fn record(&self, family: Family, took_ns: u64, weight: u64) {
+        let Some(Durations { steps, sum_ns }) = self.0.get(family as usize) else { return };
+        // A bucket includes its upper bound.
+        steps.record(took_ns.saturating_sub(1) / FIRST_NS, weight);
+        sum_ns.store(sum_ns.load(Relaxed).wrapping_add(took_ns.saturating_mul(weight)), Relaxed);
     }
 
     /// Sums the histograms of several threads.
     pub(crate) fn sum<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> Vec<FamilyLatency> {
         let families = Family::ALL.iter().map(|family| {
-            let of_all = || sets.clone().filter_map(|set| set.0.get(*family as usize));
-            let total = |read: &dyn Fn(&Histogram) -> u64| of_all().map(read).sum::<u64>();
-            let in_bucket = |place: usize| {
-                total(&|histogram| histogram.buckets.get(place).map_or(0, |count| count.load(Relaxed)))
-            };
+            let of_all = sets.clone().filter_map(|set| set.0.get(*family as usize));
+            let mut counts = Histogram::counts(of_all.clone().map(|durations| &durations.steps));
             FamilyLatency {
                 family: family.name(),
-                buckets: (0..BUCKETS).map(|place| (FIRST_NS << place, in_bucket(place))).collect(),
-                longer: total(&|histogram| histogram.longer.load(Relaxed)),
-                sum_ns: total(&|histogram| histogram.sum_ns.load(Relaxed)),
+                longer: counts.pop().unwrap_or(0),
+                buckets: (0..BUCKETS).map(|place| FIRST_NS << place).zip(counts).collect(),
+                sum_ns: of_all.map(|durations| durations.sum_ns.load(Relaxed)).sum(),
             }
         });
         families.collect()
     }
-}
-
-/// The index of the first bucket whose upper bound is at least `took_ns`.
-fn bucket(took_ns: u64) -> usize {
-    let steps = took_ns.saturating_sub(1) / FIRST_NS;
-    (u64::BITS - steps.leading_zeros()) as usize
 }
 
 #[cfg(test)]
@@ -81,14 +69,18 @@ mod tests {
 
     #[test]
     fn a_duration_is_in_the_first_bucket_that_reaches_it() {
-        for (took_ns, place) in
-            [(0, 0), (1, 0), (250, 0), (251, 1), (500, 1), (501, 2), (1_000, 2), (1_001, 3)]
-        {
-            assert_eq!(bucket(took_ns), place, "{took_ns} ns");
-        }
+        let bound_of = |took_ns| {
+            let set = Latencies::default();
+            set.record(Family::String, took_ns, 1);
+            let mut buckets = Latencies::sum([&set].into_iter()).into_iter().flat_map(|sum| sum.buckets);
+            buckets.find(|(_, count)| *count > 0).map(|(bound_ns, _)| bound_ns)
+        };
         let last = FIRST_NS << (BUCKETS - 1);
-        assert_eq!((bucket(last), bucket(last + 1)), (BUCKETS - 1, BUCKETS));
-        assert!(bucket(u64::MAX) > BUCKETS);
+        for (took_ns, bound_ns) in [(0, 250), (250, 250), (251, 500), (500, 500), (501, 1_000), (last, last)]
+        {
+            assert_eq!(bound_of(took_ns), Some(bound_ns), "{took_ns} ns");
+        }
+        assert_eq!([last + 1, u64::MAX].map(bound_of), [None, None]);
     }
 
     #[test]
@@ -104,9 +96,9 @@ mod tests {
     #[test]
     fn sets_are_summed_by_family() {
         let (one, two) = (Latencies::default(), Latencies::default());
-        one.record(Family::String, Duration::from_nanos(300), 1);
-        two.record(Family::String, Duration::from_nanos(300), 64);
-        two.record(Family::Hash, Duration::from_secs(10), 1);
+        one.record(Family::String, 300, 1);
+        two.record(Family::String, 300, 64);
+        two.record(Family::Hash, 10_000_000_000, 1);
         let sums = Latencies::sum([&one, &two].into_iter());
         let of = |name: &str| sums.iter().find(|sum| sum.family == name).unwrap();
         assert_eq!(
