@@ -20,6 +20,7 @@ mod erlang;
 mod error;
 mod fetch;
 mod help;
+mod http_client;
 mod lab;
 mod layers;
 mod logging;

@@ -1,16 +1,18 @@
 //! A blocking client for a node's HTTP API, with a timeout for each request.
 
+use std::io::{Read as _, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
 use mnemon_http::api::{Failure, Status};
+use reqwest::Url;
+use reqwest::blocking::{ClientBuilder, Response};
 use serde::de::DeserializeOwned;
-use ureq::http::{Response, Uri};
-use ureq::{Agent, Body};
 
 use crate::client::Server;
 use crate::error::CliError;
+use crate::http_client;
 use crate::trust::Trust;
 
 /// The minimum timeout, in seconds, of a RESP connection to the node. Imports send long pipelines over it.
@@ -72,7 +74,7 @@ impl Target {
         })?;
         let url = self.url();
         // If the node listens on all interfaces, use the host of its HTTP URL.
-        let connect = match url.parse::<Uri>().ok().as_ref().and_then(Uri::host) {
+        let connect = match Url::parse(&url).ok().as_ref().and_then(Url::host_str) {
             Some(host) if address.ip().is_unspecified() => format!("{host}:{}", address.port()),
             _ => address.to_string(),
         };
@@ -107,16 +109,14 @@ impl Target {
     /// # Errors
     /// `Unreachable`, also if the response is cut off; `Refused` with the node's error; `System` if writing
     /// to `out` fails.
-    pub(crate) fn download(&self, path: &str, out: &mut impl std::io::Write) -> Result<u64, CliError> {
-        let response = self.request(path, None)?;
+    pub(crate) fn download(&self, path: &str, out: &mut impl Write) -> Result<u64, CliError> {
+        let mut response = self.request(path, None)?;
         if response.status().as_u16() != 200 {
             return Err(self.refusal(&self.said(response)?));
         }
-        let mut body = response.into_body().into_reader();
         let (mut chunk, mut bytes) = (vec![0; 64 << 10], 0);
         loop {
-            let read = std::io::Read::read(&mut body, &mut chunk);
-            let read = read.map_err(|cause| self.failed(cause.to_string()))?;
+            let read = response.read(&mut chunk).map_err(|error| self.failed(http_client::cause(error)))?;
             let Some(part) = chunk.get(..read).filter(|part| !part.is_empty()) else { return Ok(bytes) };
             out.write_all(part)?;
             bytes += part.len() as u64;
@@ -127,44 +127,35 @@ impl Target {
         CliError::Unreachable { url: self.url(), cause }
     }
 
-    /// Sends a request and waits for the response headers.
-    fn request(&self, path: &str, body: Option<(&str, &[u8])>) -> Result<Response<Body>, CliError> {
-        let url = self.url();
-        let deadline = Some(Duration::from_secs(self.timeout));
-        let mut config = Agent::config_builder()
-            .timeout_connect(deadline)
-            .timeout_send_body(deadline)
-            .timeout_recv_response(deadline)
-            .http_status_as_error(false)
-            .proxy(None);
-        match url.split_once("://") {
-            Some(("http", _)) => {}
-            Some(("https", _)) => config = config.tls_config(self.trust.for_http()?),
-            _ => return Err(self.failed("only http:// and https:// are supported".to_owned())),
+    /// Sends a request and waits for the response headers. The timeout then applies to each read of the body.
+    fn request(&self, path: &str, body: Option<(&str, &[u8])>) -> Result<Response, CliError> {
+        let url = self.url() + path;
+        if !matches!(url.split_once("://"), Some(("http" | "https", _))) {
+            return Err(self.failed("only http:// and https:// are supported".to_owned()));
         }
-        let agent = Agent::from(config.build());
-        let url = format!("{url}{path}");
-        let authorization = self.password.as_ref().map(|password| basic(&self.user, password));
-        let sent = match body {
-            None => {
-                let request = agent.get(url);
-                authorization.into_iter().fold(request, |to, word| to.header("authorization", word)).call()
-            }
+        let failed = |error: reqwest::Error| self.failed(http_client::cause(error));
+        let client = ClientBuilder::from(http_client::builder(&url, &self.trust)?).no_proxy();
+        let client = client.timeout(Duration::from_secs(self.timeout)).build().map_err(failed)?;
+        let mut request = match body {
+            None => client.get(url),
             Some((content_type, body)) => {
-                let request = agent.post(url).header("content-type", content_type);
-                authorization
-                    .into_iter()
-                    .fold(request, |to, word| to.header("authorization", word))
-                    .send(body)
+                client.post(url).header("content-type", content_type).body(body.to_vec())
             }
         };
-        sent.map_err(|cause| self.failed(cause.to_string()))
+        if let Some(password) = &self.password {
+            request = request.basic_auth(&self.user, Some(password));
+        }
+        request.send().map_err(failed)
     }
 
-    fn said(&self, mut response: Response<Body>) -> Result<HttpReply, CliError> {
-        let status = response.status().as_u16();
-        let text = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES).read_to_string();
-        Ok(HttpReply { status, text: text.map_err(|cause| self.failed(cause.to_string()))? })
+    fn said(&self, response: Response) -> Result<HttpReply, CliError> {
+        let (status, mut text) = (response.status().as_u16(), String::new());
+        let mut body = response.take(MAX_RESPONSE_BYTES + 1);
+        body.read_to_string(&mut text).map_err(|error| self.failed(http_client::cause(error)))?;
+        if body.limit() == 0 {
+            return Err(self.failed(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes")));
+        }
+        Ok(HttpReply { status, text })
     }
 
     /// Sends a GET request and decodes the response.
@@ -206,9 +197,4 @@ impl Target {
             )),
         }
     }
-}
-
-fn basic(user: &str, password: &str) -> String {
-    use base64::Engine as _;
-    format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}")))
 }

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::error::CliError;
 
@@ -24,9 +23,13 @@ pub(crate) struct Trust {
     pub(crate) ca: Option<PathBuf>,
 }
 
-/// The cryptography provider.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+/// A TLS client configuration that trusts these certificates.
+pub(crate) fn client_config(roots: RootCertStore) -> ClientConfig {
+    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth()
 }
 
 impl Trust {
@@ -34,16 +37,21 @@ impl Trust {
     ///
     /// # Errors
     /// `Trust` when the file cannot be used, or the system has none.
-    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, CliError> {
+    pub(crate) fn roots(&self) -> Result<RootCertStore, CliError> {
         let refused = |cause: String| CliError::Trust { place: self.place(), cause };
-        let found = match &self.ca {
+        let found: Vec<_> = match &self.ca {
             Some(file) => CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect)
                 .map_err(|cause| refused(cause.to_string()))?,
             // Ignore unreadable files in the system's store, as long as some certificate loads.
             None => rustls_native_certs::load_native_certs().certs,
         };
-        if found.is_empty() { Err(refused("no certificates found".to_owned())) } else { Ok(found) }
+        let mut roots = RootCertStore::empty();
+        match roots.add_parsable_certificates(found) {
+            (0, 0) => Err(refused("no certificates found".to_owned())),
+            (0, _) => Err(refused("none of the certificates is usable".to_owned())),
+            _ => Ok(roots),
+        }
     }
 
     fn place(&self) -> String {
@@ -57,29 +65,7 @@ impl Trust {
     /// # Errors
     /// `Trust`.
     pub(crate) fn config(&self) -> Result<Arc<ClientConfig>, CliError> {
-        let mut roots = RootCertStore::empty();
-        let (usable, _) = roots.add_parsable_certificates(self.certificates()?);
-        let refused = |cause: String| CliError::Trust { place: self.place(), cause };
-        if usable == 0 {
-            return Err(refused("none of the certificates is usable".to_owned()));
-        }
-        let config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|cause| refused(cause.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Arc::new(config))
-    }
-
-    /// The TLS configuration for HTTP requests.
-    ///
-    /// # Errors
-    /// `Trust`.
-    pub(crate) fn for_http(&self) -> Result<TlsConfig, CliError> {
-        let trusted = self.certificates()?;
-        let trusted = trusted.iter().map(|certificate| Certificate::from_der(certificate).to_owned());
-        let roots = RootCerts::from(trusted);
-        Ok(TlsConfig::builder().unversioned_rustls_crypto_provider(provider()).root_certs(roots).build())
+        Ok(Arc::new(client_config(self.roots()?)))
     }
 }
 

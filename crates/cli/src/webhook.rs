@@ -1,16 +1,17 @@
 //! Posts the alarms that the node raises and clears to a webhook, as JSON.
 //!
 //! Invariants: while the node runs, alarms are delivered in order and at least once, unless the webhook
-//! rejects them. An unresponsive webhook blocks only one thread.
+//! rejects them. An unresponsive webhook delays only later deliveries.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_node::{AlarmLog, AlarmRecord};
-use ureq::Agent;
-use ureq::http::Uri;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Url};
 
 use crate::error::CliError;
+use crate::http_client;
 use crate::trust::Trust;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,37 +32,24 @@ struct Notice<'a> {
 /// # Errors
 /// A message that describes the expected form.
 pub(crate) fn url(text: &str) -> Result<String, String> {
-    let parsed = text.parse::<Uri>().ok();
-    let is_web = parsed
-        .as_ref()
-        .is_some_and(|uri| uri.host().is_some() && matches!(uri.scheme_str(), Some("http" | "https")));
-    if is_web {
-        Ok(text.to_owned())
-    } else {
-        Err("expected http://HOST/PATH or https://HOST/PATH".to_owned())
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(url.into()),
+        _ => Err("expected http://HOST/PATH or https://HOST/PATH".to_owned()),
     }
 }
 
-/// Posts every alarm change from now until the node stops.
+/// Posts every alarm change from now until the node stops. Must be called in a runtime.
 ///
 /// # Errors
 /// `Trust` for an https:// URL if no trusted certificates can be loaded.
 pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
-    let mut config = Agent::config_builder()
-        .timeout_global(Some(REPLY_TIMEOUT))
-        .max_redirects(0)
-        .http_status_as_error(false);
-    if url.starts_with("https://") {
-        config = config.tls_config(Trust { ca: None }.for_http()?);
-    }
-    let (agent, log) = (Agent::from(config.build()), Arc::downgrade(log));
-    std::thread::Builder::new()
-        .name("webhook".to_owned())
-        .spawn(move || deliver_alarms(&agent, &url, &log))?;
+    let client = http_client::builder(&url, &Trust { ca: None })?.timeout(REPLY_TIMEOUT);
+    let client = client.redirect(Policy::none()).build().map_err(std::io::Error::other)?;
+    tokio::spawn(deliver_alarms(client, url, Arc::downgrade(log)));
     Ok(())
 }
 
-fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
+async fn deliver_alarms(client: Client, url: String, log: Weak<AlarmLog>) {
     // Start with this process's alarms. Those from before a restart were posted by the previous process.
     let mut last_delivered = 0;
     let mut pause = POLL_INTERVAL;
@@ -70,7 +58,7 @@ fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
         let notices =
             Vec::from_iter(records.iter().map(|alarm| Notice { alarm, incident: log.incident_of(alarm) }));
         drop(log);
-        match notices.iter().try_for_each(|notice| post(agent, url, notice)) {
+        match post(&client, &url, &notices).await {
             Ok(()) => (last_delivered, pause) = (last, POLL_INTERVAL),
             Err(cause) => {
                 // Do not log the URL, whose path may contain a secret.
@@ -78,24 +66,24 @@ fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
                 pause = (pause * 2).min(PAUSE_MAX);
             }
         }
-        std::thread::park_timeout(pause);
+        tokio::time::sleep(pause).await;
     }
 }
 
-/// Posts a record. A rejected record is not retried, so that it does not block later ones.
-fn post(agent: &Agent, url: &str, notice: &Notice<'_>) -> Result<(), ureq::Error> {
-    // Serializing strings and numbers cannot fail.
-    let body = serde_json::to_vec(notice).unwrap_or_default();
-    let status =
-        agent.post(url).header("content-type", "application/json").send(&body[..])?.status().as_u16();
-    match classify_status(status) {
-        Delivery::Accepted => Ok(()),
-        Delivery::Refused => {
-            tracing::warn!(status, "the webhook rejected an alarm; skipping it");
-            Ok(())
+/// Posts the notices in order. A rejected one is not retried, so that it does not block later ones.
+async fn post(client: &Client, url: &str, notices: &[Notice<'_>]) -> Result<(), String> {
+    for notice in notices {
+        // Serializing strings and numbers cannot fail.
+        let body = serde_json::to_vec(notice).unwrap_or_default();
+        let request = client.post(url).header("content-type", "application/json").body(body);
+        let status = request.send().await.map_err(http_client::cause)?.status().as_u16();
+        match classify_status(status) {
+            Delivery::Accepted => {}
+            Delivery::Refused => tracing::warn!(status, "the webhook rejected an alarm; skipping it"),
+            Delivery::Failed => return Err(format!("HTTP status {status}")),
         }
-        Delivery::Failed => Err(ureq::Error::StatusCode(status)),
     }
+    Ok(())
 }
 
 /// The outcome of a delivery, derived from the HTTP status.

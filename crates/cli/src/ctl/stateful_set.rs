@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use reqwest::blocking::ClientBuilder;
 use serde::Deserialize;
-use ureq::Agent;
 
 use crate::error::CliError;
+use crate::http_client;
 use crate::trust::Trust;
 
 /// The directory with the pod's token, namespace and CA certificate.
@@ -86,16 +87,12 @@ impl StatefulSet {
         };
         let (token, namespace) = (read("token")?, read("namespace")?);
         let trust = Trust { ca: Some(Path::new(ACCOUNT).join("ca.crt")) };
-        let config = Agent::config_builder()
-            .timeout_global(Some(REPLY_TIMEOUT))
-            .http_status_as_error(false)
-            .proxy(None)
-            .tls_config(trust.for_http()?);
         let url = format!("{server}/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
-        let asked = Agent::from(config.build()).get(&url).header("authorization", format!("Bearer {token}"));
-        let answer = asked.call().and_then(|mut answer| {
-            let text = answer.body_mut().read_to_string()?;
-            Ok((answer.status().as_u16(), text))
+        let client =
+            ClientBuilder::from(http_client::builder(&url, &trust)?).no_proxy().timeout(REPLY_TIMEOUT);
+        let answer = client.build().and_then(|client| {
+            let response = client.get(&url).bearer_auth(token).send()?;
+            Ok((response.status().as_u16(), response.text()?))
         });
         match answer {
             Ok((200, text)) => serde_json::from_str(&text)
@@ -105,7 +102,7 @@ impl StatefulSet {
             )),
             Ok((status @ 400..=428, _)) => refuse(format!("{url} returned {status}")),
             Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("HTTP status {status}") }),
-            Err(cause) => Err(CliError::Unreachable { url, cause: cause.to_string() }),
+            Err(error) => Err(CliError::Unreachable { url, cause: http_client::cause(error) }),
         }
     }
 

@@ -1,10 +1,20 @@
-//! Raw HTTP requests.
+//! HTTP requests of tests. Most are raw, so that a test can check the whole response.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use reqwest::blocking::{Client, ClientBuilder};
+use tokio_rustls::rustls::crypto::ring;
+
 use crate::process::Running;
+
+/// A client that trusts no certificate.
+pub(crate) fn client(timeout: Duration) -> ClientBuilder {
+    // An error means that another test has installed it.
+    drop(ring::default_provider().install_default());
+    Client::builder().no_proxy().tls_certs_only([]).timeout(timeout)
+}
 
 /// Sends a request with these header lines and returns the whole response.
 pub(crate) fn request(node: &Running, first: &str, lines: &[String], body: &str) -> String {

@@ -86,8 +86,9 @@ fn start_seaweedfs(program: &Path, directory: &Path) -> (Running, String) {
     let (server, address) = (Running::spawn(&mut command), format!("127.0.0.1:{}", ports[0]));
     wait_until(|| TcpStream::connect(&address).is_ok());
     // A bucket is a directory of the filer.
-    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
-    wait_until(|| agent.post(format!("http://127.0.0.1:{}/buckets/backups/", ports[6])).send_empty().is_ok());
+    let client = crate::http::client(crate::process::DEADLINE).build().expect("a client");
+    let bucket = format!("http://127.0.0.1:{}/buckets/backups/", ports[6]);
+    wait_until(|| client.post(&bucket).send().is_ok_and(|answer| answer.status().is_success()));
     (server, address)
 }
 

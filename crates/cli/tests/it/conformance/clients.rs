@@ -117,25 +117,26 @@ impl Client for Erlang<'_> {
 /// Sends `GET PATH` or `POST PATH BODY`.
 struct Http {
     address: std::net::SocketAddr,
-    response: Option<Result<ureq::http::Response<ureq::Body>, ureq::Error>>,
+    response: Option<reqwest::Result<reqwest::blocking::Response>>,
 }
 
 impl Client for Http {
     fn send(&mut self, request: &str) {
-        let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None);
-        let agent = config.timeout_global(Some(DEADLINE)).build().new_agent();
+        let client = crate::http::client(DEADLINE).build().expect("a client");
         let url = |path| format!("http://{}{path}", self.address);
         self.response = Some(match request.splitn(3, ' ').collect::<Vec<_>>()[..] {
-            ["GET", path] => agent.get(url(path)).call(),
-            ["POST", path, body] => agent.post(url(path)).content_type("application/json").send(body),
+            ["GET", path] => client.get(url(path)).send(),
+            ["POST", path, body] => {
+                client.post(url(path)).header("content-type", "application/json").body(body.to_owned()).send()
+            }
             _ => panic!("{request} is not a request"),
         });
     }
 
     fn receive(&mut self, _: Duration) -> Result<String, Deviation> {
-        let mut response = self.response.take().expect("a request was sent").map_err(no_reply)?;
-        let body = response.body_mut().read_to_string().map_err(no_reply)?;
-        if response.status().is_success() {
+        let response = self.response.take().expect("a request was sent").map_err(no_reply)?;
+        let (status, body) = (response.status(), response.text().map_err(no_reply)?);
+        if status.is_success() {
             return Ok(body.split_whitespace().collect());
         }
         let error: serde_json::Value = serde_json::from_str(&body).map_err(no_reply)?;

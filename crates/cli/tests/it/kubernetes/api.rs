@@ -1,13 +1,10 @@
 //! A minimal client for the Kubernetes API.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 use std::time::Duration;
 
+use reqwest::blocking::Client;
 use serde_json::Value;
-use tokio_rustls::rustls::crypto::ring;
-use ureq::Agent;
-use ureq::tls::TlsConfig;
 
 /// The administrator's token.
 pub(super) const TOKEN: &str = "operator";
@@ -18,38 +15,24 @@ pub(super) const NAMESPACE: &str = "shop";
 /// A connection to the API server.
 #[derive(Clone)]
 pub(super) struct Api {
-    agent: Agent,
+    client: Client,
     pub(super) url: String,
 }
 
 impl Api {
     pub(super) fn at(address: Ipv4Addr, port: u16) -> Self {
-        let provider = Arc::new(ring::default_provider());
         // Certificate verification is tested through the nodes, not here.
-        let tls =
-            TlsConfig::builder().unversioned_rustls_crypto_provider(provider).disable_verification(true);
-        let config = Agent::config_builder()
-            .timeout_global(Some(Duration::from_secs(10)))
-            .http_status_as_error(false)
-            .proxy(None)
-            .tls_config(tls.build());
-        Self { agent: config.build().into(), url: format!("https://{address}:{port}") }
+        let client = crate::http::client(Duration::from_secs(10)).tls_danger_accept_invalid_certs(true);
+        Self { client: client.build().expect("a client"), url: format!("https://{address}:{port}") }
     }
 
     /// Sends a request. Returns `None` if it is rejected or the resource does not exist.
     fn send(&self, method: &str, path: &str, body: Option<&Value>) -> Option<Value> {
         let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
-        let request = ureq::http::Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", self.url))
-            .header("authorization", format!("Bearer {TOKEN}"))
-            .header("content-type", kind);
-        let answer = match body {
-            Some(body) => self.agent.run(request.body(body.to_string()).expect("a request")),
-            None => self.agent.run(request.body(()).expect("a request")),
-        };
-        let mut answer = answer.ok().filter(|answer| answer.status().is_success())?;
-        serde_json::from_str(&answer.body_mut().read_to_string().ok()?).ok()
+        let request = self.client.request(method.parse().expect("a method"), format!("{}{path}", self.url));
+        let request = request.bearer_auth(TOKEN).header("content-type", kind);
+        let answer = request.body(body.map(Value::to_string).unwrap_or_default()).send().ok()?;
+        serde_json::from_reader(answer.error_for_status().ok()?).ok()
     }
 
     /// The path of a resource in the test namespace, such as `pods/mnemon-0`, or with its API group, such as
@@ -105,10 +88,7 @@ impl Api {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        self.agent
-            .get(format!("{}/readyz", self.url))
-            .header("authorization", format!("Bearer {TOKEN}"))
-            .call()
-            .is_ok_and(|answer| answer.status().is_success())
+        let request = self.client.get(format!("{}/readyz", self.url)).bearer_auth(TOKEN);
+        request.send().is_ok_and(|answer| answer.status().is_success())
     }
 }

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use reqwest::blocking::Client;
 use serde_json::Value;
 use tokio::time::Instant;
-use ureq::Agent;
 
 pub(super) struct Probe {
-    agent: Agent,
+    client: Client,
     url: String,
     period: Duration,
     threshold: u64,
@@ -24,9 +24,8 @@ impl Probe {
         let asked = &probe["httpGet"];
         let port = ports.iter().find(|port| port["name"] == asked["port"]).expect("the port has this name");
         let path = asked["path"].as_str().expect("a path");
-        let config = Agent::config_builder().timeout_global(Some(seconds("timeoutSeconds"))).proxy(None);
         Self {
-            agent: config.build().into(),
+            client: crate::http::client(seconds("timeoutSeconds")).build().expect("a client"),
             url: format!("http://{address}:{}{path}", port["containerPort"]),
             period: seconds("periodSeconds"),
             threshold: probe["failureThreshold"].as_u64().expect("a number"),
@@ -42,7 +41,7 @@ impl Probe {
             return None;
         }
         self.due = Instant::now() + self.period;
-        if self.agent.get(&self.url).call().is_ok() {
+        if self.client.get(&self.url).send().is_ok_and(|answer| answer.status().is_success()) {
             self.failures = 0;
             return Some(true);
         }

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use mnemon_http::api;
 use redis::{Connection, RedisError};
+use reqwest::blocking::{Client, Response};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::http::Response;
-use ureq::{Agent, Body};
 
 use crate::cluster::ask;
 use crate::crash::connect;
@@ -86,19 +85,19 @@ impl Endpoint {
     }
 
     pub(super) fn check_ready(&self) -> Result<(), Failure> {
-        match read(agent().get(format!("{}/readyz?verbose", self.http)).call())? {
+        match read(client().get(format!("{}/readyz?verbose", self.http)).send())? {
             (200, _) => Ok(()),
             (_, text) => Err(Failure::from_reply("NOTREADY", text)),
         }
     }
 
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        decode(read(agent().get(format!("{}/api/v1/{path}", self.http)).call())?)
+        decode(read(client().get(format!("{}/api/v1/{path}", self.http)).send())?)
     }
 
     pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
-        let request = agent().post(format!("{}/api/v1/{path}", self.http));
-        decode(read(request.header("content-type", "application/json").send(body.to_string()))?)
+        let request = client().post(format!("{}/api/v1/{path}", self.http));
+        decode(read(request.header("content-type", "application/json").body(body.to_string()).send())?)
     }
 
     /// Starts a background job and waits until it has ended.
@@ -111,19 +110,18 @@ impl Endpoint {
     }
 }
 
-fn agent() -> Agent {
-    let config = Agent::config_builder().timeout_global(Some(REPLY_WITHIN));
-    config.http_status_as_error(false).proxy(None).build().into()
+fn client() -> Client {
+    crate::http::client(REPLY_WITHIN).build().expect("a client")
 }
 
 /// The status and the body of a response.
-fn read(response: Result<Response<Body>, ureq::Error>) -> Result<(u16, String), Failure> {
+fn read(response: reqwest::Result<Response>) -> Result<(u16, String), Failure> {
     assert!(
-        !matches!(response, Err(ureq::Error::Timeout(_))),
+        !response.as_ref().is_err_and(reqwest::Error::is_timeout),
         "a request had no response within {REPLY_WITHIN:?}"
     );
-    let mut response = response.map_err(Failure::unknown)?;
-    Ok((response.status().as_u16(), response.body_mut().read_to_string().map_err(Failure::unknown)?))
+    let response = response.map_err(Failure::unknown)?;
+    Ok((response.status().as_u16(), response.text().map_err(Failure::unknown)?))
 }
 
 fn decode<T: DeserializeOwned>((status, body): (u16, String)) -> Result<T, Failure> {
