@@ -49,6 +49,8 @@ use error::CliError;
 
 fn main() -> ExitCode {
     mnemon_allocator::keep_freed_memory();
+    // `bench`, `fetch` and `lab` open many connections. Only `serve` needs to know the limit, and checks it itself.
+    drop(rlimit::increase_nofile_limit(u64::MAX));
     let outcome = match arguments::parse(std::env::args_os()) {
         Parsed::Serve(settings) => serve::run(settings),
         Parsed::Config(question, settings) => config::run(&question, &settings),

@@ -13,6 +13,7 @@
 //! - [`formats`] pins the bytes of messages, and [`unpack_fixture`] copies a released version's data directory.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
+//! - [`raise_file_limit`] allows enough open files for many nodes in one process.
 //! - [`scaled`] selects the repetition count or data size for a short or a long test run.
 //! - [`scratch_directory`] provides a directory that is removed when its test ends.
 //! - [`Seed`] provides random choices. A failing test prints its seed, and `MNEMON_SEED` replays it.
@@ -27,6 +28,7 @@ pub mod history;
 mod lagging;
 mod late;
 mod machine_clock;
+mod open_files;
 mod pause;
 mod scale;
 mod scratch;
@@ -41,6 +43,7 @@ pub use history::History;
 pub use lagging::Lagging;
 pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
+pub use open_files::raise_file_limit;
 pub use pause::Pause;
 pub use scale::scaled;
 pub use scratch::scratch_directory;

@@ -26,8 +26,9 @@ impl Drop for Guard {
 /// exits. The caller creates the directory if needed.
 ///
 /// Call it on the test's own thread, which includes the body of a `#[tokio::test]`, with a name that no other
-/// test uses.
+/// test uses. Also calls [`raise_file_limit`](crate::raise_file_limit), because a node keeps many files open.
 pub fn scratch_directory(parent: impl AsRef<Path>, name: &str) -> PathBuf {
+    crate::raise_file_limit();
     let path = parent.as_ref().join(name);
     drop(fs::remove_dir_all(&path));
     GUARDS.with_borrow_mut(|guards| guards.push(Guard(path.clone())));

@@ -29,6 +29,7 @@ pub(crate) fn binary() -> Command {
 
 /// Like `binary`, for any build of Mnemon.
 pub(crate) fn program(path: &Path) -> Command {
+    mnemon_testkit::raise_file_limit();
     let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("MNEMON_") {

@@ -45,6 +45,7 @@ impl Origin {
     }
 
     async fn start_with(script: Option<Script>) -> Self {
+        mnemon_testkit::raise_file_limit();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Shared {

@@ -62,6 +62,7 @@ pub(crate) fn config(node: u128, secret: Option<&str>) -> LinksConfig {
 
 impl Node {
     pub(crate) async fn start(config: LinksConfig) -> Self {
+        mnemon_testkit::raise_file_limit();
         let node = Self { links: Links::bind(config).await.expect("the node starts"), notes: Arc::default() };
         node.links.serve(node.notes.clone());
         node

@@ -83,6 +83,7 @@ fn directory(name: &str) -> PathBuf {
 }
 
 async fn node() -> Node {
+    mnemon_testkit::raise_file_limit();
     Node::builder().start().await.unwrap()
 }
 

@@ -99,6 +99,7 @@ pub(crate) fn is_closed(stream: &mut impl Read) -> bool {
 
 /// A server on a free port over an empty catalog.
 pub(crate) fn serve(change: impl FnOnce(&mut ServerConfig)) -> Server {
+    mnemon_testkit::raise_file_limit();
     let mut config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     change(&mut config);
     Server::bind(config, mnemon_testkit::catalog(Box::new(SystemClock))).unwrap()

@@ -40,6 +40,7 @@ struct TestCluster(Vec<Arc<Peers>>);
 
 impl TestCluster {
     async fn start(count: u128) -> Self {
+        mnemon_testkit::raise_file_limit();
         let (mut all, mut members) = (Vec::new(), Vec::new());
         for node in 1..=count {
             let (listen, name) = (([127, 0, 0, 1], 0).into(), format!("n{node}"));
@@ -98,7 +99,6 @@ impl TestCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_traffic_is_constant_and_all_nodes_detect_a_stopped_node() {
-    rlimit::increase_nofile_limit(4_000).unwrap();
     let mut limit = f64::INFINITY;
     for count in mnemon_testkit::scaled(vec![10, 30], vec![10, 30, 100]) {
         let mut crowd = TestCluster::start(count).await;

@@ -294,9 +294,9 @@ fn ten_thousand_idle_connections_are_held() {
     // The client ends are in a separate process, so that each process needs one file descriptor per
     // connection.
     let needed = IDLE as u64 + 1_000;
-    let raised = rlimit::increase_nofile_limit(needed);
-    if !raised.as_ref().is_ok_and(|limit| *limit >= needed) {
-        println!("skipped: this process may not open {needed} files: {raised:?}");
+    let limit = mnemon_testkit::raise_file_limit();
+    if limit < needed {
+        println!("skipped: this process may open only {limit} files, not {needed}");
         return;
     }
     let server = serve(|config| config.bounds.max_clients = IDLE + 100);
