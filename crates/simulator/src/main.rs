@@ -208,6 +208,7 @@ fn load(seed_or_file: &str) -> Result<Scenario> {
 /// Prints a run, and returns whether it has passed.
 fn show(scenario: &Scenario, report: &Report) -> bool {
     println!("{}\n\n{scenario}", report.timeline.join("\n"));
+    println!("situations: {:?}", Vec::from_iter(&report.situations));
     match (&report.violation, known::explain(scenario, report)) {
         (None, _) => println!("passed; digest {:016x}", report.digest),
         (Some(violation), None) => println!("failed: {violation}"),

@@ -105,9 +105,12 @@ pub enum NodeOperation {
 /// Whether an operation took effect. An error does not violate an invariant by itself.
 pub(crate) type Done = Result<(), Failure>;
 
+/// The error code of an operation that was not attempted.
+pub(crate) const SKIPPED: &str = "SKIPPED";
+
 /// The result of an operation whose preconditions do not hold.
 fn skipped(reason: &str) -> Done {
-    Err(Failure::new("SKIPPED", reason))
+    Err(Failure::new(SKIPPED, reason))
 }
 
 impl Operation {

@@ -29,6 +29,8 @@ pub struct Report {
     pub rows: BTreeMap<String, (usize, usize)>,
     /// The rare states that the run has reached.
     pub milestones: BTreeSet<Milestone>,
+    /// The situations that the run has reached, in the terms of a stored scenario's `must_reach`.
+    pub situations: BTreeSet<String>,
 }
 
 /// A rare state. Searches count these, because an invariant proves nothing about a state that no run reaches.
@@ -42,11 +44,49 @@ pub enum Milestone {
     ReportedDamage,
     /// A replica stayed behind, and an alarm named the disk that lacked space.
     ReportedLackOfSpace,
+    /// A replica has installed another node's snapshot, after a fault began.
+    InstalledSnapshot,
+    /// A replica has waited for disk space to install a snapshot.
+    BlockedInstallation,
+    /// A replica has failed to write a snapshot.
+    UnwrittenSnapshot,
+    /// One of two voters has continued without the other.
+    LoneVoter,
+    /// A group without a quorum was recovered from one replica.
+    ForcedRecovery,
+    /// The same has happened to a group of RAM tables, without an operator.
+    RamRecovery,
+    /// A group of RAM tables has lost all replicas, and was founded again.
+    LostRamGroup,
+    /// A group of disk tables has lost all replicas.
+    LostTables,
+    /// A node has moved its cluster data aside.
+    OutdatedDirectory,
 }
 
 impl Milestone {
+    /// The milestone that a node's log event marks by its `name:`.
+    pub(crate) fn of_event(name: &str) -> Option<Self> {
+        Some(match name {
+            // Without a fault, every new replica does this.
+            "installed_snapshot" if timeline::with_report(|report| !report.faults.is_empty()) => {
+                Self::InstalledSnapshot
+            }
+            "blocked_installation" => Self::BlockedInstallation,
+            "unwritten_snapshot" => Self::UnwrittenSnapshot,
+            "lone_voter" => Self::LoneVoter,
+            "forced_recovery" => Self::ForcedRecovery,
+            "ram_recovery" => Self::RamRecovery,
+            "lost_ram_group" => Self::LostRamGroup,
+            "lost_tables" => Self::LostTables,
+            "outdated_directory" => Self::OutdatedDirectory,
+            _ => return None,
+        })
+    }
+
     pub(crate) fn reach(self) {
         if timeline::with_report(|report| report.milestones.insert(self)) {
+            timeline::reach(format!("{self:?}"));
             timeline::note("run", format_args!("reached {self:?}"));
         }
     }
@@ -62,6 +102,9 @@ impl Report {
         let (succeeded, attempted) = self.successes.entry(kind.to_owned()).or_default();
         *succeeded += u64::from(has_succeeded);
         *attempted += 1;
+        if has_succeeded && *succeeded == 1 {
+            self.situations.insert(format!("{kind} succeeds"));
+        }
     }
 }
 

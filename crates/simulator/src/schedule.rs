@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, POLL};
 use crate::commit_phases;
 use crate::invariants::termination;
 use crate::machine;
-use crate::operations::{NodeOperation, Operation};
+use crate::operations::{NodeOperation, Operation, SKIPPED};
 use crate::scenario::{PlannedFault, PlannedOperation, Target, Trigger};
 use crate::timeline::{self, note};
 
@@ -101,6 +101,9 @@ impl Schedule {
         let is_disturbed = || !self.faults.borrow().is_empty();
         let done = termination::check(cluster, &what, is_disturbed, operation.run(cluster, via)).await;
         timeline::with_report(|report| report.count(operation.kind(), done.is_ok()));
+        if done.as_ref().is_err_and(|failure| failure.code != SKIPPED) {
+            timeline::reach(format!("{} fails", operation.kind()));
+        }
         note(
             "operator",
             format_args!(
@@ -136,6 +139,7 @@ impl Schedule {
         );
         note("FAULT", format_args!("{what} begins"));
         timeline::with_report(|report| report.faults.push(fault.kind().to_owned()));
+        timeline::reach(fault.kind().to_owned());
         self.faults.borrow_mut().push(fault.kind());
         self.record_overlaps();
         let work = fault.inject(cluster, &nodes, Duration::from_millis(for_ms));
@@ -203,13 +207,20 @@ impl Schedule {
     }
 
     fn record_overlaps(&self) {
-        for (planned, progress) in self.cluster.scenario.operations.iter().zip(&self.operations) {
-            for fault in
-                self.faults.borrow().iter().filter(|_| matches!(progress.get(), Progress::Running(_)))
-            {
-                let overlap = (planned.operation.kind().to_owned(), (*fault).to_owned());
-                timeline::with_report(|report| report.overlaps.insert(overlap));
-            }
+        let all = self.cluster.scenario.operations.iter().zip(&self.operations);
+        let running = all.filter(|(_, progress)| matches!(progress.get(), Progress::Running(_)));
+        let mut operations = Vec::from_iter(running.map(|(planned, _)| planned.operation.kind()));
+        let mut faults = self.faults.borrow().clone();
+        for operation in &operations {
+            let overlaps = faults.iter().map(|fault| ((*operation).to_owned(), (*fault).to_owned()));
+            timeline::with_report(|report| report.overlaps.extend(overlaps));
+        }
+        // Each pair has one name, whichever began first.
+        operations.sort_unstable();
+        faults.sort_unstable();
+        let kinds = [operations, faults].concat();
+        for (index, first) in kinds.iter().enumerate() {
+            kinds[index + 1..].iter().for_each(|second| timeline::reach(format!("{first} during {second}")));
         }
     }
 }

@@ -15,7 +15,7 @@ use tracing::{Event, Level, Metadata, Subscriber, span};
 use crate::commit_phases;
 use crate::invariants::no_crashes;
 use crate::machine;
-use crate::report::{Report, Violation};
+use crate::report::{Milestone, Report, Violation};
 
 /// A point in a run. Moments are totally ordered, also within one millisecond.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,6 +97,11 @@ pub(crate) fn with_report<T>(update: impl FnOnce(&mut Report) -> T) -> T {
     update(&mut STATE.lock().report)
 }
 
+/// Adds to the [`Report::situations`] of the run.
+pub(crate) fn reach(situation: String) {
+    STATE.lock().report.situations.insert(situation);
+}
+
 /// Ends the run, and writes its report to standard output.
 pub(crate) fn finish(violation: Option<Violation>) -> ! {
     if let Some(violation) = &violation {
@@ -139,6 +144,9 @@ impl Subscriber for NodeLogs {
             };
         });
         note(&node.map(machine::name).unwrap_or_default(), &line);
+        if let Some(milestone) = Milestone::of_event(event.metadata().name()) {
+            milestone.reach();
+        }
         no_crashes::check_log(event.metadata(), &line);
     }
 

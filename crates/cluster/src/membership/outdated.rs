@@ -110,6 +110,7 @@ impl Entering {
         debug_assert!(self.give.borrow().is_none(), "the node changes its ID while its main replica runs");
         let kept_in = self.write_when_possible(|| Ok(volume::move_aside(&self.path)?)).await?;
         tracing::warn!(
+            name: "outdated_directory",
             kept_in = %kept_in.display(),
             "this node's cluster data is damaged or outdated, for example an older copy of its directory; it was moved aside, \
              and the node rejoins as a new member"

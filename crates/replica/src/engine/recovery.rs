@@ -53,6 +53,7 @@ impl Engine {
                 return Ok(());
             }
             tracing::warn!(
+                name: "forced_recovery",
                 group = self.group(),
                 "recovering from this node's replica; writes that only the lost nodes had are gone"
             );

@@ -193,7 +193,7 @@ impl Engine {
             _ => Obstacle::Unwritable(cause.to_string()),
         });
         self.saved_row_bytes = None;
-        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
+        tracing::warn!(name: "unwritten_snapshot", group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
              succeeds");
     }
 

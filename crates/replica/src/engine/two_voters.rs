@@ -121,7 +121,7 @@ impl Engine {
             "a follower could vote for the member that it has left behind"
         );
         let (group, node) = (self.group(), self.node_name(other));
-        tracing::warn!(group, node, "the other voting replica is unreachable; this node continues alone");
+        tracing::warn!(name: "lone_voter", group, node, "the other voting replica is unreachable; this node continues alone");
         Ok(())
     }
 }

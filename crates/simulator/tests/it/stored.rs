@@ -1,19 +1,29 @@
-//! The stored scenarios of fixed bugs and of known failures.
+//! The stored scenarios of fixed bugs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use mnemon_simulator::{Scenario, known};
+use mnemon_simulator::Scenario;
+use serde::Deserialize;
 
 use crate::runner;
 
+/// The part of a stored scenario that does not affect its run.
+#[derive(Deserialize)]
+struct Purpose {
+    /// The situations without which the run would not test its bug.
+    #[serde(default)]
+    must_reach: BTreeSet<String>,
+}
+
 #[test]
-fn the_scenarios_of_fixed_bugs_pass() {
+fn the_scenarios_of_fixed_bugs_reach_their_situations_and_pass() {
     assert_all_pass("scenarios/fixed");
 }
 
 #[test]
 #[ignore = "takes minutes of CPU time: `just all` runs it"]
-fn the_slow_scenarios_of_fixed_bugs_pass() {
+fn the_slow_scenarios_of_fixed_bugs_reach_their_situations_and_pass() {
     assert_all_pass("scenarios/fixed_slow");
 }
 
@@ -22,24 +32,22 @@ fn assert_all_pass(directory: &str) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let load = |entry: std::io::Result<std::fs::DirEntry>| {
         let file = entry.unwrap().path();
-        (Scenario::load(&file).unwrap(), file)
+        let Purpose { must_reach } = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        assert!(!must_reach.is_empty(), "{} needs `must_reach`; see CONTRIBUTING.md", file.display());
+        (Scenario::load(&file).unwrap(), must_reach, file)
     };
-    let stored: Vec<(Scenario, _)> = std::fs::read_dir(directory).unwrap().map(load).collect();
+    let stored: Vec<_> = std::fs::read_dir(directory).unwrap().map(load).collect();
     assert!(!stored.is_empty());
     let mut failures = String::new();
-    runner().run_all(stored.iter().map(|(scenario, _)| scenario.clone()), |scenario, report| {
-        let (_, file) = stored.iter().find(|(stored, _)| *stored == scenario).unwrap();
-        failures.extend(report.violation.map(|violation| format!("{}: {violation}\n", file.display())));
+    runner().run_all(stored.iter().map(|(scenario, ..)| scenario.clone()), |scenario, report| {
+        for (_, must_reach, file) in stored.iter().filter(|(stored, ..)| *stored == scenario) {
+            let missed = must_reach - &report.situations;
+            match &report.violation {
+                Some(violation) => failures += &format!("{}: {violation}\n", file.display()),
+                None if missed.is_empty() => {}
+                None => failures += &format!("{}: no longer reaches {missed:?}\n", file.display()),
+            }
+        }
     });
     assert!(failures.is_empty(), "replay with `just sim-replay FILE`:\n{failures}");
-}
-
-#[test]
-fn the_scenarios_of_known_failures_still_fail() {
-    for known in known::ALL {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/known/{}.json", known.name));
-        let scenario = Scenario::load(&file).unwrap();
-        let found = known::explain(&scenario, &runner().run(&scenario));
-        assert_eq!(found, Some(known.name), "if it is fixed, move its scenario to `scenarios/fixed`");
-    }
 }

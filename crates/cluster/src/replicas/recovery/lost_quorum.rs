@@ -167,6 +167,7 @@ impl GroupController {
         main.place_group(group, Vec::new(), placed.copies).await.map_err(|cause| cause.to_string())?;
         let tables = self.catalog.directory().tables_of_group(group).join(", ");
         tracing::warn!(
+            name: "lost_tables",
             group,
             tables,
             "all replicas of these tables are lost; drop the tables or restore them from a backup"

@@ -112,6 +112,7 @@ impl GroupController {
                 .await
                 .map_err(|cause| cause.to_string())?;
             tracing::warn!(
+                name: "ram_recovery",
                 group,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
@@ -187,7 +188,7 @@ impl GroupController {
         prepared.map_err(|cause| cause.to_string())?;
         let replica = self.open(group, directory, (store, clock), true).await?;
         if is_refounded {
-            tracing::warn!(group, "all replicas of a group of RAM tables were lost, so the tables are empty");
+            tracing::warn!(name: "lost_ram_group", group, "all replicas of a group of RAM tables were lost, so the tables are empty");
             return self.recreate_tables(group, replica).await;
         }
         Ok(())
