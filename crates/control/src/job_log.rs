@@ -3,11 +3,12 @@
 use mnemon_store::{CommitResult, Group, NewTable, StoreError, TableId};
 use tokio::sync::watch;
 
+use crate::garbage::GarbageLog;
 use crate::job::AttemptId;
 use crate::jobs::{JobChange, JobReply, Jobs};
 
 /// This node's replica of the main group. Its proposals are applied in the order of the calls.
-pub trait JobLog: Group {
+pub trait JobLog: Group + GarbageLog {
     /// The jobs as this replica has applied them. The catalog reflects a job's effect before it is listed as done.
     fn jobs(&self) -> watch::Receiver<Jobs>;
 

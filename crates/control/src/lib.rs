@@ -10,9 +10,12 @@
 //! the reservation. A job therefore takes effect at most once, and needs no rollback. If the final step is not such an
 //! entry, [`JobChange::Decide`] precedes it, and the next attempt first finds out whether it was applied.
 //!
+//! The main group also records the [`Deletions`] that its changes leave to the data groups.
+//!
 //! This crate does not interpret a job's goal, and does not depend on a consensus library.
 
 mod format_level;
+mod garbage;
 mod job;
 mod job_log;
 mod jobs;
@@ -21,6 +24,7 @@ mod runner;
 mod waiting;
 
 pub use format_level::FormatLevel;
+pub use garbage::{Deletions, Garbage, GarbageLog};
 pub use job::{Attempt, AttemptId, Failure, Job, JobId, JobSpec, JobState, Outcome, Progress};
 pub use job_log::JobLog;
 pub use jobs::{JobChange, JobReply, Jobs, Verdict};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mnemon_control::FormatLevel;
+use mnemon_control::{Deletions, FormatLevel};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
 use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
@@ -84,13 +84,18 @@ impl SnapshotMeta {
         bytes.extend(encode(&sources)?);
         // Only the main group knows the level.
         let default_copies = &self.machine.default_copies;
+        let has_deletions = *self.machine.deletions != Deletions::default();
         if self.machine.level >= FormatLevel::LOSSES
             || self.machine.has_forgotten_members
             || default_copies.is_some()
+            || has_deletions
         {
             bytes.extend(encode(&BTreeMap::from_iter(groups().map(|(group, of)| (*group, &of.failover))))?);
             bytes.extend(encode(&(&self.machine.losses, self.machine.has_forgotten_members))?);
             bytes.extend(encode(default_copies)?);
+        }
+        if has_deletions {
+            bytes.extend(encode(&*self.machine.deletions)?);
         }
         Ok(bytes)
     }
@@ -130,6 +135,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     let mut failovers: BTreeMap<u32, Failover> = take_or_default(&mut rest)?;
     (machine.losses, machine.has_forgotten_members) = take_or_default(&mut rest)?;
     machine.default_copies = take_or_default(&mut rest)?;
+    machine.deletions = Arc::new(take_or_default(&mut rest)?);
     for (group, placed) in &mut machine.groups.placed {
         placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();
@@ -456,6 +462,10 @@ mod tests {
         let mut founded = snapshot.clone();
         founded.machine.default_copies = Some(DefaultCopies { placement: "all".to_owned(), last_member: 0 });
         assert_eq!(SnapshotMeta::read(&founded.to_bytes().unwrap()).unwrap().machine, founded.machine);
+
+        let mut recovered = snapshot.clone();
+        Arc::make_mut(&mut recovered.machine.deletions).recover([mnemon_store::TableId(7)].into());
+        assert_eq!(SnapshotMeta::read(&recovered.to_bytes().unwrap()).unwrap().machine, recovered.machine);
 
         let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
         let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();

@@ -108,6 +108,8 @@ pub(crate) enum Body<'a> {
     ForgetRemoved,
     /// Sets the default placement.
     DefaultCopies(String),
+    /// Clears the garbage records of these placeholders.
+    Collected(Vec<TableId>),
 }
 
 /// A step of a job in the main group. Only append variants.

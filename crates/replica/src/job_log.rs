@@ -1,6 +1,8 @@
-//! The main group's replica as the log of the cluster's jobs.
+//! The main group's replica as the log of the cluster's jobs and deletions.
 
-use mnemon_control::{AttemptId, JobChange, JobLog, JobReply, Jobs};
+use std::sync::Arc;
+
+use mnemon_control::{AttemptId, Deletions, GarbageLog, JobChange, JobLog, JobReply, Jobs};
 use mnemon_store::{CommitResult, NewTable, StoreError, TableId};
 use tokio::sync::watch;
 
@@ -33,5 +35,15 @@ impl JobLog for RaftReplica {
                 _ => Err(ended()),
             }
         }))
+    }
+}
+
+impl GarbageLog for RaftReplica {
+    fn deletions(&self) -> Arc<Deletions> {
+        self.shared.deletions.borrow().clone()
+    }
+
+    fn report_collected(&self, placeholders: Vec<TableId>) -> CommitResult<Result<(), StoreError>> {
+        CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Collected(placeholders))))
     }
 }

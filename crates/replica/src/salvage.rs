@@ -200,6 +200,7 @@ fn make_only_member(
     let number = machine.last_member + if is_log_cut { SKIPPED_MEMBER_IDS } else { 1 };
     let member = Member { number, ..machine.members.get(&old).ok_or(GroupError::NotMember)?.clone() };
     let to = shared.effects(None);
+    machine.spare_reserved_rows();
     machine.change_members(&to, &MemberChange::Add { member: member.clone(), replaces: Some(old) })?;
     if machine.members.len() > 1 {
         let survivors = Survivors { voter: member, learners: BTreeSet::new(), last_member: number };

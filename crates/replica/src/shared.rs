@@ -1,9 +1,10 @@
 //! State shared between a replica's engine and its callers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use mnemon_control::Jobs;
+use mnemon_control::{Deletions, Jobs};
 use mnemon_derive::ThreadSafe;
 use mnemon_store::two_phase::{TableIds, Unfinished};
 use mnemon_store::{SchemaWatcher, Store, TableId};
@@ -73,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) unfinished: Mutex<Vec<(Unfinished, TableIds)>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     pub(crate) losses: watch::Sender<Losses>,
+    pub(crate) deletions: watch::Sender<Arc<Deletions>>,
     pub(crate) default_copies: watch::Sender<Option<DefaultCopies>>,
     /// See [`StateMachine::removed_proposers`].
     pub(crate) removed_proposers: AtomicUsize,
@@ -117,6 +119,7 @@ impl Shared {
             unfinished: Mutex::default(),
             groups: watch::Sender::default(),
             losses: watch::Sender::default(),
+            deletions: watch::Sender::default(),
             default_copies: watch::Sender::default(),
             removed_proposers: AtomicUsize::new(0),
             names: watch::Sender::default(),
@@ -171,6 +174,7 @@ impl Shared {
         machine.transactions.list_unfinished(&mut self.unfinished.lock());
         note(&self.groups, &machine.groups.placed);
         note(&self.losses, &machine.losses);
+        note(&self.deletions, &machine.deletions);
         note(&self.default_copies, &machine.default_copies);
         self.removed_proposers.store(machine.removed_proposers(), Ordering::Relaxed);
     }

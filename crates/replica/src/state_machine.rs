@@ -1,6 +1,7 @@
 //! The replicated state machine. An entry's effect depends only on the entries before it.
 
 mod commits;
+mod deletions;
 mod guards;
 mod jobs;
 mod lock_queue;
@@ -11,8 +12,9 @@ mod recent_writes;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use mnemon_control::{FormatLevel, Jobs};
+use mnemon_control::{Deletions, FormatLevel, Jobs};
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
 use mnemon_store::{Applied, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
@@ -93,6 +95,10 @@ pub(crate) struct StateMachine {
     /// Main group only: the default placement. Snapshots store it after `has_forgotten_members`.
     #[serde(skip)]
     pub(crate) default_copies: Option<DefaultCopies>,
+    /// Main group only: the rows that data groups must delete. Snapshots store them after the default placement. They
+    /// are shared, so that publishing them costs nothing while they are unchanged.
+    #[serde(skip)]
+    pub(crate) deletions: Arc<Deletions>,
     /// Not part of snapshots, which are not written while it is active.
     #[serde(skip)]
     pub(crate) quarantine: Quarantine,
@@ -312,6 +318,10 @@ impl StateMachine {
                 self.default_copies = Some(DefaultCopies { placement, last_member: self.last_member });
                 Answer::Schema(Ok(()))
             }
+            Body::Collected(placeholders) => {
+                Arc::make_mut(&mut self.deletions).clear(|of| placeholders.contains(&of.placeholder));
+                Answer::Schema(Ok(()))
+            }
             Body::ForgetRemoved => {
                 self.forget_removed();
                 Answer::Schema(Ok(()))
@@ -337,7 +347,9 @@ impl StateMachine {
         if self.guards.has_table_newer_than(as_of) {
             return Err(StoreError::Cancelled);
         }
-        self.update_groups(|groups, members| groups.change(change, members))
+        let changed = self.update_groups(|groups, members| groups.change(change, members));
+        self.clear_garbage_of_retired_groups();
+        changed
     }
 
     /// Runs a change of the groups' placement, and tracks their sources if the format level allows it.
@@ -355,7 +367,11 @@ impl StateMachine {
         change: &SchemaChange,
         by: Proposer,
     ) -> Result<(), StoreError> {
+        let garbage = self.garbage_of(to.store, change);
         to.store.change_schema(change)?;
+        if let Some(garbage) = garbage {
+            Arc::make_mut(&mut self.deletions).record(garbage, self.level);
+        }
         match change {
             SchemaChange::Version { table, sealed: false, .. } if self.reserved.contains_key(table) => {
                 self.reserved.remove(table);
@@ -470,5 +486,6 @@ mod tests {
     #[test]
     fn the_encoding_is_pinned() {
         pin_postcard::<(Claims, Guards, RecentWrites, Jobs, FormatLevel, Transactions)>("snapshot_appended");
+        pin_postcard::<Deletions>("snapshot_deletions");
     }
 }

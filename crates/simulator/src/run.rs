@@ -16,10 +16,10 @@ use crate::machine::network::Network;
 use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::scripts::{
-    abandoned_leaves, absent_nodes, backup_pause, costs, eviction, forget_during_split, graceful_stops,
-    guarantees, large_searches, locked_rows, lost_replies, lost_target, missed_tables, outdated_partitions,
-    replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk, stalled_requests, stalled_switch,
-    turnover, two_copies, wrong_directories,
+    abandoned_leaves, absent_nodes, backup_pause, costs, deletions, eviction, forget_during_split,
+    graceful_stops, guarantees, large_searches, locked_rows, lost_replies, lost_target, missed_tables,
+    outdated_partitions, replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk,
+    stalled_requests, stalled_switch, turnover, two_copies, wrong_directories,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -59,6 +59,9 @@ pub enum Mode {
     LostPartitionTarget,
     /// The recovery of a group from a replica that lacks some of its tables. Needs five nodes and no tables.
     MissedTables,
+    /// Restarts between the drop or move of a table and the deletion of its rows. Needs five nodes, no tables and a
+    /// small `checkpoint_bytes`.
+    Deletions,
     /// The start of an isolated node whose eventual partitions have moved. Needs three nodes, no tables and a short
     /// `replace_after_s`.
     OutdatedPartitions,
@@ -187,6 +190,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
         Mode::LostReplies => lost_replies::check(cluster).await,
         Mode::ReplacedPartitions => replaced_partitions::check(cluster).await,
+        Mode::Deletions => deletions::check(cluster).await,
         Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
         Mode::MutualHandOver => outdated_partitions::check_mutual_hand_over(cluster).await,

@@ -26,7 +26,7 @@ mod writer;
 
 pub(crate) use encoding::{
     DATABASE_NAMES, Located, MAIN, PARTITIONS, StoredDefinition, aside, claims, definition, is_numbered,
-    new_table, parent_of, table_named, tables_named,
+    new_rows, new_table, parent_of, table_named, tables_named,
 };
 pub use encoding::{check_whole, database_number, partition_number, table_of_partition};
 pub use eventual::{EventualPartition, PartitionReplica};
@@ -72,12 +72,8 @@ pub struct Directory {
     eventual: OrdMap<u32, Arc<EventualPartition>>,
     /// The open tables in this node's data groups, by group and name, whether or not a placeholder refers to them.
     opened: OrdMap<(u32, String), OpenedTable>,
-    /// The groups and names whose table was dropped or has moved away, and whose rows may still exist.
-    dropped: OrdSet<(u32, String)>,
     /// The names that are reserved for replicated tables.
     reserved: OrdSet<String>,
-    /// The latest reservations in the main group that have not opened. They may have been released.
-    unopened: OrdSet<TableId>,
     /// The tables whose replacement is reserved in the main group.
     being_replaced: OrdSet<String>,
 }
@@ -123,9 +119,7 @@ impl Directory {
             eventual_tables: None,
             eventual: OrdMap::new(),
             opened: OrdMap::new(),
-            dropped: OrdSet::new(),
             reserved: OrdSet::new(),
-            unopened: OrdSet::new(),
             being_replaced: OrdSet::new(),
         }
     }

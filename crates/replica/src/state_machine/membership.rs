@@ -64,6 +64,7 @@ impl StateMachine {
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;
+                self.spare_reserved_rows();
                 if self.level >= FormatLevel::LOSSES {
                     self.losses
                         .apply(self.changed_at, LossChange::Record(LossCause::Recovery, BTreeSet::new()));

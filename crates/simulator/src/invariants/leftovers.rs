@@ -1,17 +1,19 @@
 //! No job, lock, replica or group is left behind: every table can be dropped, and no node stores it afterwards.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_http::api::{Placement, Status};
+use mnemon_table::Catalog;
 use tokio::time::sleep;
 
 use super::Invariant;
 use super::availability::WITHIN_MS;
 use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
-use crate::machine;
-use crate::operations::command;
-use crate::timeline;
+use crate::operations::{NodeOperation, Operation, command};
+use crate::{holdings, machine, timeline};
 
 /// Drops all tables of records, and checks what remains.
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
@@ -41,6 +43,34 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
             sleep(5 * POLL).await;
         }
     }
+    check_deletions(cluster).await;
+}
+
+/// Checks that no node keeps rows without a placeholder, and that the main group clears its records of them.
+pub(crate) async fn check_deletions(cluster: &Cluster) {
+    let until_ms = timeline::now().ms + WITHIN_MS;
+    let undeleted = |(node, catalog): &(usize, Arc<Catalog>)| {
+        let mut names = Vec::new();
+        if !has_forced_recovery(cluster) {
+            names.extend(catalog.directory().unreferenced_tables().into_iter().map(|(_, name)| name));
+        }
+        if catalog.router().format_level() >= Some(FormatLevel::SAFE_DEFAULTS.0) {
+            names.extend(catalog.admin().pending_deletions());
+        }
+        Some(format!("{} has not finished the deletion of {}", machine::name(*node), names.first()?))
+    };
+    while let Some(problem) = holdings::catalogs(cluster).iter().find_map(undeleted) {
+        if timeline::now().ms > until_ms {
+            Invariant::Leftovers.violated(None, problem);
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// A forced recovery keeps the rows of the placeholders that it may have lost.
+fn has_forced_recovery(cluster: &Cluster) -> bool {
+    let mut operations = cluster.scenario.operations.iter();
+    operations.any(|planned| matches!(planned.operation, Operation::Nodes(NodeOperation::Recover)))
 }
 
 /// Describes a running job, a replica of a table that is not a database, or an unused group.
@@ -61,6 +91,10 @@ async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Fail
 pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<u32> {
     let machine = &cluster.nodes[node].machine;
     let catalog = machine.program.lock().upgrade()?.catalog.clone();
-    let is_unused = |group: &u32| catalog.directory().tables_of_group(*group).is_empty();
+    let kept =
+        if has_forced_recovery(cluster) { catalog.directory().unreferenced_tables() } else { Vec::new() };
+    let is_unused = |group: &u32| {
+        catalog.directory().tables_of_group(*group).is_empty() && kept.iter().all(|(of, _)| of != group)
+    };
     machine.disk.groups().into_iter().find(is_unused)
 }

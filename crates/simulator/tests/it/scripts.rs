@@ -38,6 +38,16 @@ fn transformations_and_creations_take_effect_once_if_their_node_is_killed_at_any
 }
 
 #[test]
+fn no_restart_keeps_the_rows_of_a_dropped_or_moved_table() {
+    for start_on_old_version in [false, true] {
+        let mut scenario = Scenario { nodes: 5, ..Scenario::for_conformance() };
+        scenario.settings.checkpoint_bytes = 4 << 10;
+        scenario.settings.start_on_old_version = start_on_old_version;
+        assert_passes(&scenario, Mode::Deletions);
+    }
+}
+
+#[test]
 fn a_cancellation_reports_the_final_outcome_of_an_interrupted_job() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::CancelledJobs);
 }

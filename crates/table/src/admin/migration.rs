@@ -8,7 +8,7 @@
 //! 4. *Switch:* once a quorum of the target's nodes has the rows, one log entry replaces the source with the target.
 //!
 //! The source is unchanged until the switch, so an interrupted migration needs no rollback. `cleanup.rs` lifts its
-//! fences and deletes whichever rows are no longer needed.
+//! fences, and `garbage.rs` deletes whichever rows are no longer needed.
 
 mod attempt;
 pub(super) mod copy_change;

@@ -85,6 +85,11 @@ impl StoredDefinition {
         &self.located.schema
     }
 
+    /// For a table in a data group, the placeholder that it was created for.
+    pub(crate) fn placeholder(&self) -> Option<TableId> {
+        self.located.placeholder
+    }
+
     /// The change that replaces the schema and sets the stored indexes, unless the definition has changed since.
     pub(crate) fn replace(self, schema: Schema, indexes: Vec<IndexId>) -> Result<GuardedChange, TableError> {
         let definition = Located { schema, ..self.located }.to_bytes()?;
@@ -112,6 +117,15 @@ pub(crate) fn new_table(schema: &Schema) -> Result<NewTable, TableError> {
         indexes: schema.index_ids().to_vec(),
         definition: definition(schema)?,
     })
+}
+
+/// Like `new_table`. The rows of a table in a data group name the placeholder that they are created for.
+pub(crate) fn new_rows(schema: &Schema, placeholder: Option<TableId>) -> Result<NewTable, TableError> {
+    let mut new = new_table(schema)?;
+    if placeholder.is_some() {
+        new.definition = Located { placeholder, ..Located::new(schema, MAIN) }.to_bytes()?;
+    }
+    Ok(new)
 }
 
 /// The temporary name under which the replacement of a table is loaded. It is not a valid table name.
@@ -235,6 +249,13 @@ mod tests {
     use mnemon_testkit::formats::pin_json_text;
 
     use super::*;
+
+    #[test]
+    fn the_main_group_reads_the_location_of_a_placeholder() {
+        let definition = Located::new(Schema::builder("t").build().unwrap(), 7).to_bytes().unwrap();
+        let garbage = mnemon_control::Garbage::of(TableId(1), &definition, true).unwrap();
+        assert_eq!((garbage.group, garbage.name.as_str()), (7, "t"));
+    }
 
     #[test]
     fn the_encoding_is_pinned() {

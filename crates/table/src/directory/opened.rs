@@ -6,7 +6,6 @@
 use mnemon_store::TableId;
 
 use super::Directory;
-use crate::error::TableError;
 
 /// An open table in a data group.
 #[derive(Clone, Copy)]
@@ -14,7 +13,7 @@ pub(super) struct OpenedTable {
     pub(super) id: TableId,
     /// The placeholder that the table was created for. When a table moves back to a group, it exists there
     /// before the move completes. A node that still has the placeholder from the table's earlier time in that
-    /// group must not serve it. `None` once the schema has changed, which happens only after the move.
+    /// group must not serve it. `None` if an older version has changed the schema or recreated the table.
     pub(super) placeholder: Option<TableId>,
 }
 
@@ -41,30 +40,14 @@ impl Directory {
         self.candidate(group, name).and_then(|(id, is_referenced)| (!is_referenced).then_some(id))
     }
 
-    /// Whether this node has seen the table of this name dropped, or moved out of the group.
-    pub(crate) fn has_departed(&self, group: u32, name: &str) -> bool {
-        self.dropped.contains(&(group, name.to_owned()))
+    /// Whether a table is open under a name in a group, and the placeholder that this node knows does not refer to it.
+    pub(crate) fn is_unreferenced(&self, group: u32, name: &str) -> bool {
+        self.opened_table(group, name) != self.referenced_table(group, name)
     }
 
-    /// The tables in this node's replica of a group that have departed, and are not returning.
-    pub(crate) fn departed_tables(&self, group: u32) -> Result<Vec<TableId>, TableError> {
-        let claims = self.group_claims()?;
-        let departed = self.dropped.iter().filter(|place| place.0 == group && !claims.contains(place));
-        Ok(departed.filter_map(|place| Some(self.opened.get(place)?.id)).collect())
-    }
-
-    /// The tables in this node's data groups whose placeholder is missing here or names another group.
-    pub(crate) fn unreferenced_tables(&self) -> Vec<(u32, String, TableId)> {
-        let unreferenced =
-            self.opened.iter().filter(|((group, name), _)| self.group_of(name) != Some(*group));
-        unreferenced.map(|((group, name), table)| (*group, name.clone(), table.id)).collect()
-    }
-
-    /// The departures that no longer matter, because their rows are gone or in use again.
-    pub(crate) fn settled_departures(&self) -> Vec<(u32, String)> {
-        let is_settled = |place: &&(u32, String)| {
-            !self.opened.contains_key(*place) || self.group_of(&place.1) == Some(place.0)
-        };
-        self.dropped.iter().filter(|place| !self.awaits_groups && is_settled(place)).cloned().collect()
+    /// The groups and names of the tables in this node's data groups that no placeholder refers to.
+    #[must_use]
+    pub fn unreferenced_tables(&self) -> Vec<(u32, String)> {
+        self.opened.keys().filter(|(group, name)| self.is_unreferenced(*group, name)).cloned().collect()
     }
 }

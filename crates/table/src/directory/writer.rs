@@ -173,8 +173,8 @@ impl SchemaWatcher for Watcher {
         self.apply(|writer| writer.make_way(store, table, name));
     }
 
-    fn reservation_ended(&self, store: &Store, table: TableId, name: &str) {
-        self.apply(|writer| writer.take_back_way(store, table, name));
+    fn reservation_ended(&self, store: &Store, _: TableId, name: &str) {
+        self.apply(|writer| writer.take_back_way(store, name));
     }
 }
 

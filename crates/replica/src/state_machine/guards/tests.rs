@@ -8,6 +8,7 @@ use mnemon_store::{
 use super::*;
 use crate::entry::{Body, DecodedBody, DecodedEntry, JobStep, Proposal, ProposalHead};
 use crate::members::MemberChange;
+use crate::placement::GroupChange;
 use crate::proposals::Answer;
 use crate::shared::Shared;
 
@@ -253,4 +254,34 @@ fn cancelling_a_job_drops_its_reservation_lifts_its_fence_and_rejects_its_delaye
     group.apply(OTHER, Body::Job(JobChange::Cancel(job)));
     assert!(!group.has(reserved) && !group.is_locked(table));
     assert!(matches!(group.apply(MOVER, reserve()), Answer::Failed(StoreError::Cancelled)));
+}
+
+#[test]
+fn the_entry_that_removes_a_placeholder_records_its_rows_until_they_are_collected_or_their_group_is_retired()
+{
+    let (mut main, _) = Group::with_table();
+    main.apply(MOVER, Body::Group(GroupChange::Make { nodes: vec![10], copies: None }));
+    let mut reserve = |name: &str, group: u32| {
+        let definition = format!(r#"{{"name":"{name}","group":{group}}}"#).into_bytes();
+        let new = NewTable { definition, ..new_table(name, None) };
+        let Answer::Table(table) = main.apply(MOVER, Body::Table(new)) else { panic!("not a table") };
+        table.unwrap()
+    };
+    let [dropped, moved, successor, _] =
+        [("dropped", 1), ("moved", 1), ("in_main", 0), ("abandoned", 1)].map(|(name, of)| reserve(name, of));
+    for table in [dropped, moved] {
+        main.guarded(MOVER, GuardedChange::Open(table)).unwrap();
+    }
+    let replace = SchemaChange::Replace { table: successor, definition: Vec::new(), replaces: moved };
+    for change in [SchemaChange::Drop { table: dropped }, replace, SchemaChange::Drop { table: successor }] {
+        main.change(MOVER, Body::Schema(change)).unwrap();
+    }
+    main.restart_mover();
+    let pending =
+        |main: &Group| Vec::from_iter(main.machine.deletions.pending().iter().map(|of| of.name.clone()));
+    assert_eq!(pending(&main), ["dropped", "moved", "abandoned"]);
+    main.change(OTHER, Body::Collected(vec![moved])).unwrap();
+    assert_eq!(pending(&main), ["dropped", "abandoned"]);
+    main.apply(OTHER, Body::GroupAsOf { change: GroupChange::Retire(1), as_of: main.index });
+    assert!(pending(&main).is_empty());
 }

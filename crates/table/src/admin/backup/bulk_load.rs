@@ -474,7 +474,7 @@ impl<'c> BulkLoad<'c> {
         let LoadMode::Reserved { fence, rows, placeholder, .. } = &mut self.way else { return Ok(()) };
         let Some(placeholder) = placeholder else { return rows.open(fence.as_mut()).await };
         placeholder.check_held()?;
-        // If the placeholder does not open, `cleanup.rs` deletes the rows.
+        // If the placeholder does not open, `garbage.rs` deletes the rows.
         rows.open(None).await.map_err(TableError::before_switch)?;
         placeholder.open(fence.as_mut()).await
     }

@@ -1,7 +1,7 @@
 //! Drops tables that have a placeholder.
 //!
 //! The rows of a strong table are fenced first, so that a node which misses the drop cannot acknowledge writes to
-//! them. The drop is complete once the main group has removed the name. `cleanup.rs` then deletes the rows.
+//! them. The drop is complete once the main group has removed the name. `garbage.rs` then deletes the rows.
 
 use futures_util::future::try_join_all;
 use mnemon_store::{SchemaChange, StoreError, TableId};

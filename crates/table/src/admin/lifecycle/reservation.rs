@@ -14,7 +14,7 @@ use crate::admin::Admin;
 use crate::admin::allocator::GroupPlace;
 use crate::admin::backup::bulk_load::BulkLoad;
 use crate::admin::migration::fencing::MoveFence;
-use crate::directory::{Located, MAIN, aside, new_table, table_named};
+use crate::directory::{Located, MAIN, aside, new_rows, new_table, table_named};
 use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -124,11 +124,10 @@ impl Admin {
                 format!("the replica group chosen for table {name:?} has just moved to other nodes; retry");
             return Err(StoreError::NoQuorum(cause).into());
         }
-        self.drop_orphans((number, &group), std::slice::from_ref(&name), Some(placeholder.id)).await?;
+        self.free_name((number, &*group), &name, placeholder.id).await?;
         if let Some(earlier) = table_named(group.store(), &name) {
             // An earlier attempt still has rows reserved, because its node is unreachable.
-            self.groups().main(&name)?.read().await?;
-            placeholder.check_held()?;
+            self.confirm_placeholder(&name, placeholder.id).await?;
             let revoked = group.change_guarded(GuardedChange::Revoke(earlier)).await;
             revoked.map_err(|cause| TableError::from(cause).before_switch())?;
         }
@@ -147,12 +146,11 @@ impl Admin {
         claim: Claim,
         placeholder: Option<ReservedName>,
     ) -> Result<BulkLoad<'c>, TableError> {
-        let mut new = new_table(&schema)?;
-        if let Some(placeholder) = &placeholder {
-            new.definition =
-                Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
-        }
+        let new = new_rows(&schema, placeholder.as_ref().map(|placeholder| placeholder.id))?;
         let rows = self.reserve_name(group.clone(), new, claim).await?;
+        if let Some(placeholder) = &placeholder {
+            self.confirm_placeholder(schema.name(), placeholder.id).await?;
+        }
         // The rows are missing if the reservation was revoked.
         let copy =
             group.store().copy(rows.id).map_err(|_| TableError::Transforming(schema.name().to_owned()))?;

@@ -74,18 +74,13 @@ impl Admin {
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
     pub async fn prepare_recovery(&self, group: u32, replica: &dyn Group) -> Result<(), TableError> {
-        let as_of = replica.position();
         self.groups().main("")?.read().await?;
         for name in self.directory().tables_of_group(group) {
             self.abort_moves(&name).await?;
         }
         // The partitions of an earlier layout keep their placeholders after the switch.
         self.drop_leftovers().await?;
-        for table in self.directory().departed_tables(group)? {
-            // A change without a caller stays queued until the group has a leader.
-            drop(replica.change_guarded(GuardedChange::Drop { table, as_of }));
-        }
-        Ok(())
+        self.queue_deletions(group, replica).await
     }
 
     /// Aborts any migration or drop of a table, or of the table that it is a partition of. Call this before

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use super::fencing::MoveFence;
 use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::{Claim, Replaces, ReservedName};
-use crate::directory::{APPLY_TIMEOUT, StoredDefinition, definition, new_table, tables_named};
+use crate::directory::{APPLY_TIMEOUT, StoredDefinition, definition, new_rows, tables_named};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::router::Destination;
@@ -104,7 +104,8 @@ impl Admin {
         for earlier in tables_named(replica.store(), &replica.name()).filter(|table| *table != replica.id()) {
             group.change_guarded(GuardedChange::Revoke(earlier)).await?;
         }
-        let new = NewTable { number: None, ..new_table(stored.schema())? };
+        let placeholder = StoredDefinition::parse(replica.id(), replica.copy().definition())?.placeholder();
+        let new = NewTable { number: None, ..new_rows(stored.schema(), placeholder)? };
         let (schema, claim) =
             (stored.schema().clone(), Claim { replaces: Replaces::ReplicatedTable, attempt: None });
         let rows = self.reserve_name(group.clone(), new, claim).await?;

@@ -14,7 +14,7 @@ use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::{Claim, Replaces};
 use crate::admin::migration::fencing::MoveFence;
 use crate::boxed::Boxed;
-use crate::directory::{Located, Placeholder, new_table, table_named};
+use crate::directory::{Located, Placeholder, new_rows, table_named};
 use crate::error::TableError;
 use crate::router::row_transfer::random_number;
 use crate::schema::{Placement, Schema};
@@ -116,7 +116,7 @@ impl Admin {
     /// failure, another call creates the remaining tables.
     ///
     /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`.
+    /// `NoQuorum`, `OutcomeUnknown`; `Transforming` if a table was dropped meanwhile.
     pub fn make_tables_again<'f>(&'f self, number: u32, group: &'f Arc<dyn Group>) -> Boxed<'f, ()> {
         Box::pin(async move {
             let exists = |name: &str| self.directory().opened_table(number, name).is_some();
@@ -136,16 +136,20 @@ impl Admin {
                 if let Some(table) = superseded {
                     group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
                 }
-                let table = match group.reserve_table(new_table(&schema)?).await {
+                let table = match group.reserve_table(new_rows(&schema, Some(id))?).await {
                     Err(StoreError::Exists(_)) if exists(&name) => continue,
                     // The name was reserved by an earlier call, or by a move whose rows are incomplete here.
                     Err(cause @ StoreError::Exists(_)) => {
                         let reserved = table_named(group.store(), &name).ok_or(cause)?;
                         group.change_guarded(GuardedChange::Revoke(reserved)).await?;
-                        group.reserve_table(new_table(&schema)?).await?
+                        group.reserve_table(new_rows(&schema, Some(id))?).await?
                     }
                     reserved => reserved?,
                 };
+                if let Err(cause) = self.confirm_placeholder(&name, id).await {
+                    drop(group.change_guarded(GuardedChange::Release(table)));
+                    return Err(cause);
+                }
                 let version = schema.version() + 1;
                 group.change_schema(&SchemaChange::Version { table, version, sealed: false }).await?;
             }

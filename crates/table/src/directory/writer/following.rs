@@ -6,7 +6,7 @@ use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{SchemaChange, Store, TableId};
 
 use crate::directory::DirectoryWriter;
-use crate::directory::encoding::{Located, aside};
+use crate::directory::encoding::{Located, StoredDefinition, aside};
 use crate::error::describe_stored_table;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -84,7 +84,8 @@ impl DirectoryWriter<'_> {
         if self.groups.is_main(store) {
             self.end_aside(&own.name());
         } else {
-            self.note_opened(&own.name(), new, None);
+            let stored = StoredDefinition::parse(new, copy.definition()).ok();
+            self.note_opened(&own.name(), new, stored.and_then(|stored| stored.placeholder()));
             // The main group may already have reserved a move, which must stay marked.
             self.set_reserved(&aside(&own.name()), false);
         }

@@ -26,7 +26,6 @@ impl DirectoryWriter<'_> {
             return;
         }
         self.set_reserved(name, true);
-        self.note_unopened(table);
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {
@@ -54,7 +53,7 @@ impl DirectoryWriter<'_> {
     }
 
     /// Undoes `make_way` after the reservation was released.
-    pub(super) fn take_back_way(&mut self, store: &Store, table: TableId, name: &str) {
+    pub(super) fn take_back_way(&mut self, store: &Store, name: &str) {
         if !self.groups.is_main(store) && !name.ends_with(ASIDE) {
             return;
         }
@@ -63,10 +62,6 @@ impl DirectoryWriter<'_> {
         if let Some(of) = name.strip_suffix(ASIDE).filter(|_| self.groups.is_main(store)) {
             self.being_replaced.remove(of);
             self.end_move(of);
-        }
-        if self.groups.is_main(store) {
-            self.note_unopened(table);
-            self.abandon_rows(name.trim_end_matches(ASIDE), store);
         }
         // A starting node replays old reservations, so `Admin::groups_are_here` decides once it has caught up.
         if let Some(own) = self

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{SchemaChange, Store, TableId};
+use mnemon_store::{SchemaChange, TableId};
 
 use crate::directory::encoding::{Located, MAIN, PARTITIONS, database_number, group_of_placeholder};
 use crate::directory::eventual::EventualPartition;
@@ -13,9 +13,6 @@ use crate::directory::partitions::{PartitionLayout, Partitioned};
 use crate::directory::{DirectoryWriter, Entry, Placeholder};
 use crate::schema::Schema;
 use crate::table::Table;
-
-/// How many reservations are remembered. Only those whose rows are about to open matter.
-const UNOPENED_MAX: usize = 256;
 
 impl DirectoryWriter<'_> {
     /// Records a newly opened table of the main group if it is a placeholder. Returns whether it is one.
@@ -65,7 +62,6 @@ impl DirectoryWriter<'_> {
         let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
         let name = schema.name();
-        self.unopened.remove(&new);
         if group == MAIN {
             (self.placeholder_named(name) == Some(old)).then(|| self.set_placeholder(name, None, None))?;
             return Some((schema, None));
@@ -100,7 +96,7 @@ impl DirectoryWriter<'_> {
         Some((schema, Some(group)))
     }
 
-    /// Sets or removes the placeholder of a name. If the table has moved, marks its old rows as dropped.
+    /// Sets or removes the placeholder of a name.
     pub(super) fn set_placeholder(
         &mut self,
         name: &str,
@@ -111,13 +107,6 @@ impl DirectoryWriter<'_> {
             new.is_none_or(|new| new.group != MAIN),
             "a table of the main group has no placeholder"
         );
-        // When an old move is replayed, the group may already hold newer rows under this name.
-        if let Some(old) = self.group_of(name)
-            && new.is_none_or(|new| new.group != old)
-            && self.referenced_table(old, name).is_some()
-        {
-            self.dropped.insert((old, name.to_owned()));
-        }
         self.update(name, |entry| (entry.placeholder, entry.partitions) = (new, partitions.map(Arc::new)));
     }
 
@@ -127,8 +116,7 @@ impl DirectoryWriter<'_> {
     /// may belong to a newer table by now.
     pub(super) fn forget_placeholder(&mut self, id: TableId) {
         let placeholder = self.placeholders().find(|(_, of)| of.id == id);
-        let Some((name, group)) = placeholder.map(|(name, of)| (name.clone(), of.group)) else { return };
-        self.dropped.insert((group, name.clone()));
+        let Some(name) = placeholder.map(|(name, _)| name.clone()) else { return };
         self.eventual.remove(&group_of_placeholder(id));
         let Entry { replica, remote, .. } = self.update(&name, std::mem::take);
         remote.iter().for_each(|remote| remote.mark_dropped());
@@ -188,11 +176,6 @@ impl DirectoryWriter<'_> {
             self.router.cluster().and_then(|of| of.groups_here().into_iter().find(|group| id.is_in(*group)));
         let group = here.or(id.slot()).unwrap_or(MAIN);
         self.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
-        // The creation was given up while the rows were opening, too early for `abandon_rows` to find them.
-        let is_gone = |id: TableId| self.groups.first().is_some_and(|main| main.store().copy(id).is_err());
-        if placeholder.is_some_and(|id| self.unopened.contains(&id) && is_gone(id)) {
-            self.dropped.insert((group, name.to_owned()));
-        }
         self.referenced_table(group, name).is_some()
     }
 
@@ -200,29 +183,6 @@ impl DirectoryWriter<'_> {
         let gone = self.opened.iter().filter(|(_, table)| is_gone(table.id)).map(|(place, _)| place.clone());
         for place in Vec::from_iter(gone) {
             self.opened.remove(&place);
-        }
-    }
-
-    /// Remembers a reservation, in case its rows open after its release. Call this both at its start and at its
-    /// release: a node is not told that its own have started, and a snapshot can omit a release.
-    pub(super) fn note_unopened(&mut self, placeholder: TableId) {
-        self.unopened.insert(placeholder);
-        if self.unopened.len() > UNOPENED_MAX {
-            self.unopened.remove_min();
-        }
-    }
-
-    /// Marks tables of this name as dropped if the main group no longer has the placeholder they were created for.
-    pub(super) fn abandon_rows(&mut self, name: &str, main: &Store) {
-        let is_abandoned = |table: &OpenedTable| table.placeholder.is_some_and(|id| main.copy(id).is_err());
-        let abandoned = self.opened.iter().filter(|((_, of), table)| of == name && is_abandoned(table));
-        let abandoned = Vec::from_iter(abandoned.map(|(place, _)| place.clone()));
-        self.dropped.extend(abandoned);
-    }
-
-    pub(crate) fn forget_if_settled(&mut self, departures: &[(u32, String)]) {
-        for place in self.settled_departures().iter().filter(|place| departures.contains(place)) {
-            self.dropped.remove(place);
         }
     }
 }

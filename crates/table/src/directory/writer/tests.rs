@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Durability, Replica as _, SystemClock, TableId};
+use mnemon_store::{Durability, SystemClock, TableId};
 
-use crate::directory::opened::OpenedTable;
-use crate::directory::{MAIN, PARTITIONS, Partitioned, Placeholder, encoding};
+use crate::directory::{PARTITIONS, Partitioned, Placeholder, encoding};
 use crate::router::Extent;
 use crate::schema::{AccessMode, Placement, Schema, Storage, parse_attributes};
-use crate::scripted_group::table_in;
 use crate::{Catalog, CopyChange, Table, TableError};
 
 fn catalog() -> Catalog {
@@ -51,41 +49,8 @@ async fn a_move_ends_only_after_the_new_location_is_published() {
 fn a_reservation_outside_the_main_group_does_not_end_a_move() {
     let catalog = catalog();
     let _moving = catalog.directory.moving("t");
-    catalog.write_directory().take_back_way(catalog.store(), TableId(1), "t~");
+    catalog.write_directory().take_back_way(catalog.store(), "t~");
     assert!(catalog.is_moving("t"));
-}
-
-#[test]
-fn rows_that_open_too_late_are_dropped_if_either_end_of_their_reservation_was_reported() {
-    for has_seen_start in [true, false] {
-        let (catalog, placeholder) = (catalog(), TableId::of_group(MAIN, 7));
-        let (_, main) = table_in(&catalog, MAIN);
-        let mut writer = catalog.write_directory();
-        writer.add_group(main.clone());
-        if has_seen_start {
-            writer.make_way(main.store(), placeholder, "t~");
-        } else {
-            writer.take_back_way(main.store(), placeholder, "t~");
-        }
-        writer.note_opened("t", TableId::of_group(1, 7), Some(placeholder));
-        assert!(writer.has_departed(1, "t"), "{has_seen_start}");
-    }
-}
-
-/// Moves a table out of group 1, whose rows were created for the placeholder `owner`.
-fn are_rows_dropped_by_move(owner: TableId) -> bool {
-    let catalog = catalog();
-    let mut writer = catalog.write_directory();
-    writer.opened.insert((1, "t".to_owned()), OpenedTable { id: TableId(7), placeholder: Some(owner) });
-    writer.set_placeholder("t", Some(Placeholder { group: 1, id: TableId(10) }), None);
-    writer.set_placeholder("t", Some(Placeholder { group: 2, id: TableId(11) }), None);
-    writer.has_departed(1, "t")
-}
-
-#[test]
-fn a_move_drops_its_old_rows_but_not_those_of_a_later_return() {
-    assert!(are_rows_dropped_by_move(TableId(10)));
-    assert!(!are_rows_dropped_by_move(TableId(12)));
 }
 
 #[test]
