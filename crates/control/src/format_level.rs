@@ -25,8 +25,6 @@ impl FormatLevel {
 
     /// Adds transactions over several groups, and their locks.
     pub const TWO_PHASE_COMMIT: Self = Self(9);
-    /// Adds jobs that resume a transformation, the creation of a partitioned table, or a leave.
-    pub const RESUMED_JOBS: Self = Self(15);
     /// Adds the reads of transactions that buffer their writes on the coordinator.
     pub const POINT_READS: Self = Self(18);
     /// Adds commits in sessions that leave a receipt.

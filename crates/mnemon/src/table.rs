@@ -72,8 +72,7 @@ use crate::spans;
 ///
 /// **Errors** common to all methods: [`Error::NoTable`] after the table is dropped, and [`Error::Term`] if a
 /// key cannot be encoded or a record is not a `T` (possible only if other types or Redis clients also write
-/// to the table). Writes to a local table fail with [`Error::Transforming`] while
-/// [`Node::transform_table`](crate::Node::transform_table) runs.
+/// to the table).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

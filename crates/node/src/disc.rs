@@ -16,9 +16,7 @@ use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::volume;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig, random_uuid};
 use mnemon_platform::lock_blocking;
-use mnemon_store::{
-    Backlog, CheckpointSchedule, Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId,
-};
+use mnemon_store::{Backlog, CheckpointSchedule, Loading, SchemaJob, StorageChange, StoreConfig, StoreError};
 use mnemon_table::schema::Storage;
 use mnemon_table::{Catalog, DATABASES, DefaultStorage, StorageController, TableError};
 use parking_lot::Mutex;
@@ -307,8 +305,6 @@ impl Disc {
                     );
                 }
             }
-            // A table rewrite ends with its own checkpoint.
-            Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
                 self.schedule.lock().record_failure(&directory, self.uptime_ms());
                 self.record_checkpoint(began_us, None);
@@ -358,16 +354,6 @@ impl Drop for Disc {
 impl StorageController for Disc {
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError> {
         self.catalog.local_store().change_storage(&mut lock_blocking(&self.directory), change, job).map(drop)
-    }
-
-    fn publish_rewrite(
-        &self,
-        table: TableId,
-        definition: Vec<u8>,
-        job: &SchemaJob,
-    ) -> Result<(), StoreError> {
-        let mut directory = lock_blocking(&self.directory);
-        self.catalog.local_store().publish_rewrite(&mut directory, table, definition, job).map(drop)
     }
 }
 

@@ -186,8 +186,8 @@ impl Store {
     /// to call this.
     ///
     /// # Errors
-    /// `Disc`, `SnapshotExpired`, `Loading` while a table is being loaded, or `WriteLocked` while one is
-    /// being rewritten. The previous checkpoints and log then remain current. `DiscFull` means that some
+    /// `Disc`, `SnapshotExpired`, or `Loading` while a table is being loaded.
+    /// The previous checkpoints and log then remain current. `DiscFull` means that some
     /// tables did not fit; the part of the log that they need is kept.
     pub fn checkpoint(&self, directory: &mut DataDirectory) -> Result<CheckpointReport, StoreError> {
         let made = self.checkpoint_in_parts(directory);
@@ -216,19 +216,6 @@ impl Store {
         }
     }
 
-    /// Checks that no table is being loaded or rewritten.
-    fn check_ready_for_checkpoint(&self) -> Result<(), StoreError> {
-        if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
-            return Err(StoreError::Loading(loading.id()));
-        }
-        let is_rewritten =
-            |copy: &&Arc<TableReplica>| copy.disc().is_some() && copy.log_durability().is_none();
-        match self.copies().iter().find(is_rewritten) {
-            Some(rewritten) => Err(StoreError::WriteLocked(rewritten.id())),
-            None => Ok(()),
-        }
-    }
-
     /// Writes and publishes a checkpoint, applying `change` to one table. Publishing is the last step that
     /// can fail and is the commit point.
     pub(crate) fn publish_checkpoint(
@@ -238,7 +225,9 @@ impl Store {
         job: &SchemaJob,
     ) -> Result<PublishedCheckpoint, StoreError> {
         let Some(journal) = self.journal() else { return Ok(PublishedCheckpoint::default()) };
-        self.check_ready_for_checkpoint()?;
+        if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
+            return Err(StoreError::Loading(loading.id()));
+        }
         let kept = |copy: &TableReplica| match change {
             Some(change) if change.table == copy.id() => change.disc,
             _ => copy.disc(),

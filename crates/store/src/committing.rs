@@ -249,8 +249,7 @@ impl<'c> RowLocations<'c> {
         let swapped = self.swaps(commit).map(|(_, other)| other);
         writes.map(|(_, location)| location.copy).chain(swapped).all(|place| {
             let copy = self.copies[place];
-            copy.log_durability().is_none()
-                || pending_entry.is_some_and(|pending_entry| pending_entry.is_of(copy))
+            copy.disc().is_none() || pending_entry.is_some_and(|pending_entry| pending_entry.is_of(copy))
         })
     }
 

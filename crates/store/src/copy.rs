@@ -107,8 +107,6 @@ pub struct TableReplica {
     pub(crate) last_logged: AtomicU64,
     /// The current durability. Changed only under the directory's lock.
     kept: AtomicDurability,
-    /// Suspends logging while the table is rewritten, so that a crash recovers the old state.
-    pub(crate) unlogged: AtomicBool,
     /// The number of commits with thousands of operations that hold or are about to take its locks.
     pub(crate) long_commits: AtomicUsize,
     /// The history of swaps with other tables.
@@ -145,7 +143,6 @@ impl TableReplica {
             id,
             shards: (0..1u64 << shard_bits).map(shard).collect(),
             kept: AtomicDurability::new(spec.disc),
-            unlogged: AtomicBool::new(false),
             read_hints: id.is_shared().then(|| counters.read_hints.clone()),
             bounds: Bounds::new(&spec, counters.memory.clone()),
             spec,
@@ -183,7 +180,7 @@ impl TableReplica {
         &self.spec
     }
 
-    /// Returns the current durability, or `None` for a RAM-only table.
+    /// Returns the current durability, or `None` for a RAM-only table. A commit must check it again under its locks.
     #[must_use]
     pub fn disc(&self) -> Option<Durability> {
         self.kept.get()
@@ -191,11 +188,6 @@ impl TableReplica {
 
     pub(crate) fn set_durability(&self, disc: Option<Durability>) {
         self.kept.set(disc);
-    }
-
-    /// Returns the durability for logging commits, if they are logged. Check again under the commit's locks.
-    pub(crate) fn log_durability(&self) -> Option<Durability> {
-        self.disc().filter(|_| !self.unlogged.load(Ordering::SeqCst))
     }
 
     /// Returns the table definition; see [`crate::SchemaChange::Define`].

@@ -98,7 +98,7 @@ impl Journal {
         let mut kept = SmallVec::new();
         let mut durability = None;
         for (op, copy) in commit.ops.iter().zip(copies) {
-            if let Some(own) = copy.log_durability()
+            if let Some(own) = copy.disc()
                 && !op.op.is_read()
             {
                 durability = Some(strictest(durability, own));
@@ -123,7 +123,7 @@ impl Journal {
         time_ms: u64,
         op: &Op<'_>,
     ) -> Result<Option<PendingEntry<'j>>, StoreError> {
-        let Some(durability) = copy.log_durability() else { return Ok(None) };
+        let Some(durability) = copy.disc() else { return Ok(None) };
         let ops = vec![OpRef { table: copy.id(), op }];
         let purpose = purpose_of([op]);
         self.reserve(smallvec![copy], &EntryRef::Commit { time_ms, ops }, durability, purpose).map(Some)

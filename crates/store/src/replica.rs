@@ -342,7 +342,8 @@ impl Store {
     }
 
     fn change_schema_logged(&self, change: &SchemaChange) -> Result<((), Appended), StoreError> {
-        let journal = self.journal().filter(|_| !self.is_unlogged(change));
+        // Startup unlocks every table anyway, and a full disk must not prevent locking or unlocking.
+        let journal = self.journal().filter(|_| !matches!(change, SchemaChange::Version { .. }));
         let pending_entry = journal.map(|journal| journal.begin_schema(change)).transpose()?;
         let leaving = self.lock_dropped_table(change);
         // Log the change before any commit on the table can be logged.
@@ -382,9 +383,8 @@ impl Store {
     ) -> Result<((), Appended), StoreError> {
         let copy = self.copy(table)?;
         let change = SchemaChange::AddIndex { table, index: index.clone() };
-        let journal = self.journal().filter(|_| !self.is_unlogged(&change));
         // Reserve log space before the build and hold it until the end.
-        let pending_entry = journal.map(|journal| journal.begin_schema(&change)).transpose()?;
+        let pending_entry = self.journal().map(|journal| journal.begin_schema(&change)).transpose()?;
         self.build_index(&copy, &index, job, Some(self.now_ms()))?;
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => Ok(((), logged.flatten())),
@@ -392,19 +392,6 @@ impl Store {
                 self.del_index(&copy, &index)?;
                 Err(refused)
             }
-        }
-    }
-
-    /// Whether `change` is applied without being logged. Version changes are not logged, because startup
-    /// unlocks every table anyway, and a full disk must not prevent locking or unlocking. Index changes
-    /// during a table rewrite are not logged, because a crash must leave no trace of the rewrite.
-    fn is_unlogged(&self, change: &SchemaChange) -> bool {
-        match change {
-            SchemaChange::Version { .. } => true,
-            SchemaChange::AddIndex { table, .. } | SchemaChange::DelIndex { table, .. } => {
-                self.copy(*table).is_ok_and(|copy| copy.unlogged.load(Ordering::SeqCst))
-            }
-            _ => false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Moves a table between RAM and disk while it is in use, and rewrites a disk-backed table as a whole.
+//! Moves a table between RAM and disk while it is in use.
 //!
 //! Invariants: publishing a checkpoint is the commit point, so a crash leaves the table in either the old or
 //! the new state. Every commit on a table that counts as disk-backed is in the log or in its checkpoint.
@@ -36,7 +36,7 @@ impl Store {
     /// published.
     ///
     /// # Errors
-    /// `NoTable`, `Loading`, `Damaged`, `WriteLocked` while a table is being rewritten, `DiscFull`, `Disc`
+    /// `NoTable`, `Loading`, `Damaged`, `DiscFull`, `Disc`
     /// (also if there is no log), or `Cancelled`. The table's storage is then unchanged.
     pub fn change_storage(
         &self,
@@ -90,52 +90,6 @@ impl Store {
         // The next checkpoint removes anything that cannot be removed now.
         let _ = self.purge_obsolete_data(&published);
         published.report
-    }
-
-    /// Starts rewriting a sealed table. Its commits and index changes are no longer logged and, if it is
-    /// disk-backed, no checkpoints are taken. Until [`Store::publish_rewrite`], a crash recovers the table as
-    /// it is now.
-    ///
-    /// # Errors
-    /// `NoTable`.
-    pub fn begin_rewrite(&self, table: TableId) -> Result<(), StoreError> {
-        let copy = self.copy(table)?;
-        copy.unlogged.store(true, Ordering::SeqCst);
-        copy.quiesce();
-        Ok(())
-    }
-
-    /// Ends a rewrite. The rewrite must have been published or rolled back, unless the table is RAM-only.
-    ///
-    /// # Errors
-    /// `NoTable`.
-    pub fn end_rewrite(&self, table: TableId) -> Result<(), StoreError> {
-        self.copy(table)?.unlogged.store(false, Ordering::SeqCst);
-        Ok(())
-    }
-
-    /// Publishes a checkpoint that makes the rewritten rows and `definition` the table's on-disk state.
-    /// Blocks.
-    ///
-    /// # Errors
-    /// `NoTable`, `DiscFull`, `Disc`, `Cancelled`. A crash still recovers the old table, and the rewrite
-    /// remains in progress.
-    pub fn publish_rewrite(
-        &self,
-        directory: &mut DataDirectory,
-        table: TableId,
-        definition: Vec<u8>,
-        job: &SchemaJob,
-    ) -> Result<CheckpointReport, StoreError> {
-        let copy = self.copy(table)?;
-        self.invalidate_checkpoint(&copy);
-        let change = StorageChange { table, disc: copy.disc(), definition };
-        let pending_entry = self.begin_definition(&change)?;
-        // The table is sealed, so there are no other commits on it.
-        copy.unlogged.store(false, Ordering::SeqCst);
-        let published = self.publish_checkpoint(directory, Some(&change), job);
-        let published = published.inspect_err(|_| copy.unlogged.store(true, Ordering::SeqCst))?;
-        Ok(self.finish_storage_change(&copy, change, pending_entry, published))
     }
 
     /// Marks any existing checkpoint of the replica as outdated.

@@ -290,11 +290,16 @@ async fn store(
             "the loader returned a record whose key differs from the requested key".to_owned(),
         ));
     }
-    let Some((lease, ttl_ms)) = caching else { return Ok(None) };
-    if lease.fill(table, record, ttl_ms).await? {
-        return Ok(None);
+    if let Some((lease, ttl_ms)) = caching {
+        if lease.fill(table, record, ttl_ms).await? {
+            return Ok(None);
+        }
+        if let Some(newer) = table.read(key).await? {
+            return newer.to_record().map(Some);
+        }
     }
-    table.read(key).await?.map(|newer| newer.to_record()).transpose()
+    // The callers decode the record with the current schema.
+    table.check_epoch(record.schema_epoch).map(|()| None).map_err(|_| TableError::Transforming(table.name()))
 }
 
 fn panic_text(panic: Box<dyn std::any::Any + Send>) -> String {

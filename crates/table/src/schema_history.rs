@@ -22,9 +22,40 @@ pub(crate) fn first_version_of(epoch: TableId) -> u64 {
     u64::from(epoch.number()) << CLOCK_BITS
 }
 
-/// The schemas that records were written with, each with the commit clock after which it applied.
+/// A schema, and the commits that wrote records with it.
+#[derive(Clone)]
+struct Shape {
+    schema: Arc<Schema>,
+    /// The commit clock after which the schema applied.
+    after: u64,
+    overlap: Option<Overlap>,
+}
+
+/// The time in which a table was copied into a new shape, while clients were still writing the old one.
+#[derive(Clone)]
+struct Overlap {
+    /// The last commit clock of that time.
+    until: u64,
+    /// The clocks of the commits that wrote the copy, in ascending order.
+    copied_at: Arc<[u64]>,
+}
+
+impl Shape {
+    fn first(schema: Arc<Schema>) -> Self {
+        Self { schema, after: 0, overlap: None }
+    }
+
+    /// Whether a row was written with this shape or a later one.
+    fn covers(&self, version: u64) -> bool {
+        let is_new =
+            |overlap: &Overlap| version > overlap.until || overlap.copied_at.binary_search(&version).is_ok();
+        version > self.after && self.overlap.as_ref().is_none_or(is_new)
+    }
+}
+
+/// The schemas that records were written with, oldest first.
 pub(crate) struct SchemaHistory {
-    schemas: ArcSwap<Vec<(u64, Arc<Schema>)>>,
+    schemas: ArcSwap<Vec<Shape>>,
     /// Incremented when a transformation starts and when it ends, so it is odd while one is running.
     count: AtomicU32,
     /// The number of unreadable records that searches have left out.
@@ -34,7 +65,7 @@ pub(crate) struct SchemaHistory {
 impl SchemaHistory {
     pub(crate) fn new(schema: Schema) -> Self {
         Self {
-            schemas: ArcSwap::from_pointee(vec![(0, Arc::new(schema))]),
+            schemas: ArcSwap::from_pointee(vec![Shape::first(Arc::new(schema))]),
             count: AtomicU32::new(0),
             skipped: AtomicU64::new(0),
         }
@@ -79,8 +110,8 @@ impl TableVersion {
             return Arc::clone(&self.schema());
         }
         let schemas = self.schema_history.schemas.load();
-        let written_in = schemas.iter().rev().find(|(after, _)| version > *after || *after == 0);
-        written_in.map_or_else(|| Arc::clone(&self.schema()), |(_, schema)| schema.clone())
+        let written_in = schemas.iter().rev().find(|shape| shape.covers(version));
+        written_in.map_or_else(|| Arc::clone(&self.schema()), |shape| shape.schema.clone())
     }
 
     /// The amount to add to the versions of rows from the partitions of layout `epoch`, so that
@@ -89,12 +120,12 @@ impl TableVersion {
     pub(crate) fn version_offset(&self, epoch: Option<TableId>) -> u64 {
         let Some(first) = epoch.map(first_version_of) else { return 0 };
         let schemas = self.schema_history.schemas.load();
-        schemas.iter().rev().map(|(after, _)| *after).find(|after| *after <= first).unwrap_or(0)
+        schemas.iter().rev().map(|shape| shape.after).find(|after| *after <= first).unwrap_or(0)
     }
 
     /// The clock after which records were written with the current schema.
     pub(crate) fn current_schema_since(&self) -> u64 {
-        self.schema_history.schemas.load().last().map_or(0, |(after, _)| *after)
+        self.schema_history.schemas.load().last().map_or(0, |shape| shape.after)
     }
 
     /// Marks the start of a transformation: records written from now on use `schema`. The caller must ensure
@@ -105,13 +136,26 @@ impl TableVersion {
 
     /// Marks the start of a transformation: records written after commit clock `clock` use `schema`.
     pub(crate) fn begin_layout_change_after(&self, clock: u64, schema: &Schema) {
+        self.begin_shape(Shape { schema: Arc::new(schema.clone()), after: clock, overlap: None });
+    }
+
+    /// Marks a hidden successor as transformed. The commits with these clocks have filled it, and its predecessor
+    /// accepts no more writes.
+    pub(crate) fn begin_layout_of_copy(&self, copied_at: Vec<u64>) {
+        let until = self.store().clock();
+        let after = copied_at.first().map_or(until, |first| first.saturating_sub(1));
+        let overlap = Some(Overlap { until, copied_at: copied_at.into() });
+        self.begin_shape(Shape { schema: Arc::clone(&self.schema()), after, overlap });
+    }
+
+    fn begin_shape(&self, shape: Shape) {
         let mut schemas = Vec::clone(&self.schema_history.schemas.load());
-        schemas.push((clock, Arc::new(schema.clone())));
+        schemas.push(shape);
         if schemas.len() > MAX_SCHEMA_HISTORY {
             // Forget the oldest schema. All its rows have been rewritten, and its events have been delivered
             // or dropped.
             schemas.remove(0);
-            schemas[0].0 = 0;
+            schemas[0] = Shape::first(schemas[0].schema.clone());
         }
         self.schema_history.schemas.store(Arc::new(schemas));
         let count = self.schema_history.count.load(Ordering::SeqCst);

@@ -20,8 +20,8 @@ use crate::schema::Schema;
 use crate::table_version::{Backing, TableVersion};
 use crate::transaction::RetryQueues;
 
-/// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage,
-/// and when a disk-only table is transformed. Once the table is dropped, every call returns `NoTable`. See
+/// A table handle, shared through an `Arc`. It stays valid when the rows move or are transformed.
+/// Once the table is dropped, every call returns `NoTable`. See
 /// [`TableVersion`] for its operations.
 #[derive(ThreadSafe)]
 pub struct Table {
@@ -109,6 +109,7 @@ impl Table {
             self.redirect_without_locking(next.clone());
             return next.current.begin_schema_epoch();
         }
+        let _renewing = next.current.renewing.lock();
         let version = next.current.schema_version();
         // Block ordinary writes until the old version is unreachable, so that operations prepared for the old
         // schema cannot land in the new table.

@@ -74,6 +74,8 @@ pub struct TableVersion {
     /// Held while event publishing is switched on or off. The flag is true once the rows have moved to a
     /// newer version.
     pub(crate) subscribing: Mutex<bool>,
+    /// Held while the schema that callers see changes, and while a prepared request is checked against it.
+    pub(crate) renewing: Mutex<()>,
     /// The ID of the table's first version.
     lasting_id: TableId,
     /// Where the rows were before they moved to this version. `None` if they never moved.
@@ -152,6 +154,7 @@ impl TableVersion {
             evictor,
             synced: Arc::default(),
             subscribing: Mutex::new(false),
+            renewing: Mutex::new(()),
             origin: None,
             remote,
             router,
@@ -316,7 +319,7 @@ impl TableVersion {
             StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => self.dropped_error(),
             // The table became read-only after the operation passed its checks.
             StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
-            // The rows are being rewritten, have just moved, or are about to move.
+            // The rows are being restored, have just moved, or are about to move.
             StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
             StoreError::Loading(_) | StoreError::Damaged { .. } => self.unavailable_error(),
             StoreError::Duplicate { index, .. } => self.schema().duplicate_error(&index),

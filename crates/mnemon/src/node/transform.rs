@@ -35,13 +35,10 @@ impl Node {
     /// Overlapping calls, on one node or several, behave as if made one after another: the first converts the records, and the others
     /// wait for it and open the table.
     ///
-    /// A replicated or partitioned table accepts reads and writes during the migration, so `change` may be
-    /// called more than once for a key. On a local table, writes fail with [`Error::Transforming`] and
-    /// transactions wait.
+    /// The table accepts reads and writes during the migration, so `change` may be called more than once for a key.
     ///
-    /// Readers may see records of both shapes, so at some point handles of the old type start to return
-    /// [`Error::Term`]; use the handle that this call returns. Takes O(n) time and temporarily doubles the
-    /// table's memory use. The migration continues if the future is dropped.
+    /// Afterwards, handles of the old type may return [`Error::Term`]; use the handle that this call returns. Takes O(n)
+    /// time and temporarily doubles the table's memory use. The migration continues if the future is dropped.
     ///
     /// # Errors
     /// The table is unchanged after these errors: [`Error::BadRecord`] if `change` alters a key;

@@ -68,7 +68,7 @@ async fn assert_refused<T: std::fmt::Debug>(node: &Node, name: &str, answer: Res
 }
 
 #[tokio::test]
-async fn a_value_that_was_encoded_for_the_old_shape_is_refused() {
+async fn a_dirty_write_that_was_encoded_for_the_old_shape_is_refused() {
     macro_rules! check {
         ($($name:literal: |$payments:ident| $write:expr;)*) => {$(
             let (node, $payments) = payments().await;
@@ -77,15 +77,29 @@ async fn a_value_that_was_encoded_for_the_old_shape_is_refused() {
         )*};
     }
     check! {
-        "write": |payments| payments.write(&NEW).await;
-        "write_with_ttl": |payments| payments.write_with_ttl(&NEW, Duration::from_secs(9)).await;
-        "insert_new": |payments| payments.insert_new(&Payment { id: Id(2), ..NEW }).await;
-        "delete_object": |payments| payments.delete_object(&Payment { from: 20, to: 10, ..OLD }).await;
-        "update_counter": |payments| payments.update_counter(&Id(1), "from", 5).await;
         "dirty_write": |payments| payments.dirty_write(&NEW);
         "dirty_insert_new": |payments| payments.dirty_insert_new(&Payment { id: Id(2), ..NEW });
         "dirty_delete_object": |payments| payments.dirty_delete_object(&Payment { from: 20, to: 10, ..OLD });
         "dirty_update_counter": |payments| payments.dirty_update_counter(&Id(1), "from", 5);
+    }
+}
+
+#[tokio::test]
+async fn a_write_that_was_encoded_for_the_old_shape_is_encoded_again() {
+    macro_rules! check {
+        ($(|$payments:ident| $write:expr => $expected:expr;)*) => {$(
+            let (node, $payments) = payments().await;
+            $write.await.unwrap();
+            let stored = node.table::<Swapped>("payments").unwrap().read(&1).await.unwrap();
+            assert_eq!(stored.map(|stored| (stored.from, stored.to)), $expected, stringify!($write));
+        )*};
+    }
+    check! {
+        |payments| payments.write(&NEW) => Some((11, 21));
+        |payments| payments.write_with_ttl(&NEW, Duration::from_secs(9)) => Some((11, 21));
+        |payments| payments.insert_new(&NEW) => Some((10, 20));
+        |payments| payments.delete_object(&OLD) => None;
+        |payments| payments.update_counter(&Id(1), "from", 5) => Some((15, 20));
     }
 }
 

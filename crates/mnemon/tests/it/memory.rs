@@ -67,14 +67,15 @@ async fn a_write_that_does_not_fit_on_another_node_is_refused_on_every_placement
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_transformation_is_not_refused_halfway() {
+async fn a_local_transformation_that_does_not_fit_leaves_the_table_unchanged() {
     let nodes = cluster("memory_transform", 1).await;
     let table = define::<File>(&nodes[0], "local").await.unwrap();
     table.write(&File { id: 1, text: "x".repeat(100_000) }).await.unwrap();
     let figures = ProcessMemory { limit: 1 << 30, free: 0, held: 1 << 30 };
     nodes[0].catalog().maintenance().memory().set_gauge(Arc::new(move || Some(figures)));
     let shortened = |old: File| File { text: old.text[1..].to_owned(), ..old };
-    let table = nodes[0].transform_table("local", shortened).await.unwrap();
-    assert_eq!(table.read(&1).await.unwrap().unwrap().text.len(), 99_999);
+    let refused = nodes[0].transform_table("local", shortened).await.err();
+    assert!(matches!(refused, Some(Error::OutOfMemory(_))), "{refused:?}");
+    assert_eq!(table.read(&1).await.unwrap().unwrap().text.len(), 100_000);
     stop(nodes).await;
 }

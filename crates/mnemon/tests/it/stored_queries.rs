@@ -70,7 +70,7 @@ fn ids(records: &[Vec<Term>]) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn a_query_tests_the_same_field_while_records_have_both_shapes() {
+async fn a_query_tests_the_same_field_during_a_transformation() {
     let node = node().await;
     let query = files(&node, 1_000).await.query(r#"{"owner": 7}"#).unwrap();
     let untyped = node.table::<Vec<Term>>("files").unwrap();
@@ -81,16 +81,14 @@ async fn a_query_tests_the_same_field_while_records_have_both_shapes() {
     };
     // The transformation yields after each batch of records.
     let read = async {
-        let mut has_seen_both = false;
         while !is_done.load(Ordering::SeqCst) {
             let found = untyped.dirty_select(&query).unwrap();
             assert_eq!(ids(&found), expected);
-            has_seen_both |= found.iter().any(|record| record.len() != found[0].len());
+            assert!(found.iter().all(|record| record.len() == found[0].len()));
             tokio::task::yield_now().await;
         }
-        has_seen_both
     };
-    assert!(tokio::join!(transform, read).1);
+    tokio::join!(transform, read);
 }
 
 #[tokio::test]

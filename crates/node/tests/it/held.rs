@@ -7,7 +7,7 @@ use mnemon_disc::log::Workers;
 use mnemon_disc::testing::{FaultyDisc, MemoryTrees};
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, Log, LogConfig};
-use mnemon_store::{ManualClock, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
+use mnemon_store::{ManualClock, SchemaJob, StorageChange, StoreConfig, StoreError};
 use mnemon_table::{Catalog, StorageController, TableError};
 use parking_lot::Mutex;
 
@@ -26,16 +26,6 @@ pub(crate) struct FaultyCatalog {
 impl StorageController for FaultyCatalog {
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError> {
         self.catalog.local_store().change_storage(&mut self.directory.lock(), change, job).map(drop)
-    }
-
-    fn publish_rewrite(
-        &self,
-        table: TableId,
-        definition: Vec<u8>,
-        job: &SchemaJob,
-    ) -> Result<(), StoreError> {
-        let mut directory = self.directory.lock();
-        self.catalog.local_store().publish_rewrite(&mut directory, table, definition, job).map(drop)
     }
 }
 

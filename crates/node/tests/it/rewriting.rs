@@ -7,7 +7,7 @@ use mnemon_node::Node;
 use mnemon_store::{Durability, ManualClock};
 use mnemon_table::schema::{AttributeType, Kind, Schema, Storage, parse_durability};
 use mnemon_table::{Catalog, Reshape, TableError};
-use mnemon_term::{Record, Term, TermRef};
+use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use crate::held::{FaultyCatalog, SYNC_WITHIN};
 use crate::place;
@@ -106,7 +106,11 @@ async fn a_transformation_is_rolled_back_on_a_full_disc() {
     held.log.sync(SYNC_WITHIN).unwrap();
     let used: u64 = disc.names().iter().filter_map(|name| disc.bytes(name)).map(|b| b.len() as u64).sum();
     disc.set_capacity(Some(used));
-    assert!(held.transform().await.is_err());
+    // The new records exceed the preallocated space of the log.
+    let padded = |record: RecordRef<'_>| {
+        Ok(Record::new([record.key().unwrap_or(TermRef::NIL), TermRef::Binary(&[0; 16 << 10])])?)
+    };
+    assert!(held.catalog.admin().transform_table("t", new_shape(), padded).await.is_err());
     disc.set_capacity(None);
     assert!(!held.check().await, "it has its old shape");
     assert!(

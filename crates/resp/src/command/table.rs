@@ -359,7 +359,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("t.protect", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::protect), "Make a table or database refuse changes that discard its data").splits(Splitting::Alter).cost("O(1)"),
     entry("t.ttl", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_ttl), "Change the time to live of a table's future writes").splits(Splitting::Alter).cost("O(1)"),
     entry("t.bounds", -2, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_bounds), "Change the size limits of a table").splits(Splitting::Alter).cost("O(n) if the table had no limits, otherwise O(1)"),
-    entry("t.transform", -2, WRITE | DENYOOM | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_transform::transform), "Convert a table's records to a new schema").splits(Splitting::Alter).cost("O(n); a local table rejects writes until it completes"),
+    entry("t.transform", -2, WRITE | DENYOOM | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_transform::transform), "Convert a table's records to a new schema").splits(Splitting::Alter).cost("O(n)"),
     entry("t.wait", -3, READONLY | LOADING | NO_MULTI, NO_KEYS, Table, Run::Schema(table_wait::wait), "Wait until tables are loaded from disk").splits(Splitting::AnyNode).cost("O(t) in the number of tables named"),
     entry("t.backup", -1, ADMIN | DANGEROUS | NO_MULTI, NO_KEYS, Table, Run::Schema(table_backup::backup), "Take a backup of tables").splits(Splitting::AnyNode).cost("O(n); reads and writes continue"),
     entry("t.changes", 1, READONLY, NO_KEYS, Table, Run::Session(table_changes::changes), "List long-running table changes").cost("O(1)"),

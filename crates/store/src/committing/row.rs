@@ -105,7 +105,7 @@ impl Store {
                 journal.map_or(Ok(None), |journal| journal.pending_entry_for_op(copy, time_ms, op))?;
             let shard = copy.shards[copy.shard_of(at)].write();
             // Recheck that no log entry is needed: the table may have become disk-backed in the meantime.
-            if pending_entry.is_some() || journal.is_none() || copy.log_durability().is_none() {
+            if pending_entry.is_some() || journal.is_none() || copy.disc().is_none() {
                 break (pending_entry, shard);
             }
         };

@@ -123,7 +123,7 @@ impl TableReplica {
                 && !copy.is_disc_only()
                 && !copy.has_indexes()
         };
-        plain(self) && plain(other) && self.log_durability().is_some() == other.log_durability().is_some()
+        plain(self) && plain(other) && self.disc().is_some() == other.disc().is_some()
     }
 }
 
@@ -235,7 +235,7 @@ impl LockSet<'_, '_> {
             if !one.can_swap_with(other) {
                 return Err(StoreError::Unlike(one.id(), other.id()));
             }
-            for copy in [one, other].into_iter().filter(|copy| copy.log_durability().is_some()) {
+            for copy in [one, other].into_iter().filter(|copy| copy.disc().is_some()) {
                 copy.last_logged.fetch_max(clock + 1, Ordering::SeqCst);
             }
         }

@@ -156,17 +156,13 @@ impl Write<'_> {
         cost: &Cost,
         lengths: Lengths<'_>,
     ) -> Result<Reservation, StoreError> {
-        // A rewrite has built its rows before it begins, and its rollback must not fail.
-        if ops.iter().all(|(copy, _)| copy.unlogged.load(Relaxed)) && !ops.is_empty() {
-            return Ok(Reservation::NONE);
-        }
         let (others, group) = match self.replication {
             Replication::None => (Vec::new(), None),
             Replication::Eventual(others) => (others(), None),
             Replication::Raft(others) => (others(), ops.first().and_then(|(copy, _)| copy.id().slot())),
         };
         let is_copied = !matches!(self.replication, Replication::None)
-            || ops.iter().any(|(copy, _)| copy.log_durability().is_some());
+            || ops.iter().any(|(copy, _)| copy.disc().is_some());
         let is_in_chunk = cost.added() < CHUNK_BYTES;
         let unreserved = if is_in_chunk { WRITTEN.get() } else { 0 };
         let payload = cost.payload.saturating_add(unreserved + ops.len() * WRITE_OVERHEAD_BYTES);

@@ -5,7 +5,6 @@ mod database_mark;
 pub(super) mod dispatch;
 pub(super) mod goal;
 pub(super) mod indexes;
-pub(super) mod moving;
 pub(super) mod partition_settings;
 pub(super) mod record_change;
 pub(super) mod settings;

@@ -27,7 +27,7 @@ pub(super) enum JobGoal {
     /// Creates a partitioned table.
     Create(Box<Schema>),
     Reshape(Box<Reshaping>),
-    /// Has no tag, because it is the only goal below the format level `RESUMED_JOBS`.
+    /// Has no tag, because it is the only goal that versions below format level 15 have stored.
     #[serde(untagged)]
     Layout(LayoutChange),
 }

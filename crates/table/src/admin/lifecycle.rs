@@ -259,15 +259,6 @@ impl Admin {
         enforced.await.map_err(|refused| table.explain(refused).after_partial("the new schema was committed"))
     }
 
-    /// Persists a table's schema for the next start, leaving the old one active.
-    ///
-    /// # Errors
-    /// `DiscFull`, `Store`.
-    pub(crate) async fn define(&self, table: &Table, schema: &Schema) -> Result<(), TableError> {
-        let define = SchemaChange::Define { table: table.id(), definition: definition(schema)? };
-        self.change(&**table.replica(), &define, || ()).await
-    }
-
     /// Activates a schema that is already persisted. See [`TableVersion::set_version`].
     pub(crate) fn enforce(
         &self,

@@ -34,7 +34,7 @@ use mnemon_control::AttemptId;
 use mnemon_store::SchemaJob;
 
 use super::Admin;
-use super::alter::moving::{RowMapping, records};
+use super::alter::record_change::RowMapping;
 use crate::error::TableError;
 use crate::rekeying::Rekeying;
 use crate::router::remote::FencePurpose;
@@ -197,7 +197,9 @@ impl<'m> Migration<'m> {
                 unfinished.retain(|stream| !stream.has_ended_round);
                 for change in &changes {
                     round.rows += 1;
-                    round.records += if let RowChange::Put(row) = change { records(row) } else { 0 };
+                    if let RowChange::Put(row) = change {
+                        round.records += row.as_collection().map_or(1, |records| records.len() as u64);
+                    }
                 }
                 let mut changes = copying.map(changes).await?;
                 if let Some(rekeying) = &mut copying.rekeying {

@@ -36,7 +36,7 @@ impl TableVersion {
         self.stored.copy.spec().kind
     }
 
-    /// Whether ordinary writes are rejected because the records are being rewritten or an in-place load is
+    /// Whether ordinary writes are rejected because the table is fenced or an in-place load is
     /// incomplete.
     #[must_use]
     pub fn is_write_locked(&self) -> bool {

@@ -40,9 +40,10 @@ impl LocalTable {
             self.store().set_reporting(next.copy(), next.copy().reporting().max(self.copy().reporting()));
             // A node applies the logs of different groups independently. At the switch, the old replica may
             // therefore lack its last commits, and the new one may already have applied later ones.
-            // Within a group, a table is replaced by a transformation or a restore, which send no events.
-            let is_ordered = !self.id().is_shared()
-                && (std::ptr::eq(self.store(), next.store()) || next.schema().belongs_to_main_group());
+            // Transformations and the restores of replicated tables send no events.
+            let is_local_move = std::ptr::eq(self.store(), next.store()) && self.shape() == next.shape();
+            let is_ordered =
+                !self.id().is_shared() && (is_local_move || next.schema().belongs_to_main_group());
             // A move drops expired rows without sending events for them, which different row counts reveal.
             self.feed.hand_over(self.id(), next.id(), is_ordered && self.size() == next.size());
         }

@@ -105,7 +105,7 @@ impl TableVersion {
         if written.is_ok() {
             return written;
         }
-        self.follow(written, request, Reply::flag).await
+        self.follow(written, record.schema_epoch, request, Reply::flag).await
     }
 
     /// Whether this table supports `When::KeepsAttributes`. The replicas of an eventual table may have
@@ -130,7 +130,7 @@ impl TableVersion {
             return self.ask(Request::Write(Write::Delete(key.clone()))).await?.flag();
         };
         let deleted = removed(rows.perform(self.schema_epoch(), &delete_op(&self.key(key))).await);
-        self.follow(deleted, || Ok(Request::Write(Write::Delete(key.clone()))), Reply::flag).await
+        self.follow(deleted, u64::MAX, || Ok(Request::Write(Write::Delete(key.clone()))), Reply::flag).await
     }
 
     /// Deletes the record equal to `record`. Returns whether it existed.
@@ -147,7 +147,7 @@ impl TableVersion {
             return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
         };
         let deleted = removed(rows.delete_record(LocalTable::perform, record)?.await);
-        self.follow(deleted, request, Reply::flag).await
+        self.follow(deleted, record.schema_epoch, request, Reply::flag).await
     }
 
     /// Adds to an integer attribute and returns the new value. A missing record is created with nil in its
@@ -169,7 +169,7 @@ impl TableVersion {
             return self.ask_prepared(Prepared::new(attribute.schema_epoch, request()?)).await?.count();
         };
         let sum = counted(rows.count(LocalTable::perform, key, attribute, by)?.await);
-        self.follow(sum, request, Reply::count).await
+        self.follow(sum, attribute.schema_epoch, request, Reply::count).await
     }
 
     /// Checks that the table or database may be dropped, cleared or restored. A damaged or lost one always may.
@@ -189,7 +189,7 @@ impl TableVersion {
         let cleared = if let Some(catalog) = self.cross_group_catalog() {
             catalog.clear_partitions(self.owner()).await
         } else if let Some(rows) = self.here() {
-            self.follow(rows.clear_here().await, || Ok(Request::Clear), Reply::count).await
+            self.follow(rows.clear_here().await, u64::MAX, || Ok(Request::Clear), Reply::count).await
         } else {
             self.ask(Request::Clear).await?.count()
         };

@@ -17,6 +17,7 @@ use crate::catalog::Catalog;
 use crate::directory::{MAIN, parent_of};
 use crate::error::TableError;
 use crate::local::LocalTable;
+use crate::prepared::Prepared;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -166,16 +167,18 @@ impl TableVersion {
         self.needs_barrier() && self.has_gone_on()
     }
 
-    /// Returns `answer`, unless a move rejected the operation, in which case the router retries it.
+    /// Returns `answer`, unless a move rejected the operation, in which case the router retries it. A request
+    /// that is older than this version may have been prepared for another shape, and is refused.
     pub(crate) async fn follow<T>(
         &self,
         answer: Result<T, TableError>,
+        schema_epoch: u64,
         request: impl FnOnce() -> Result<Request, TableError>,
         read: fn(Reply) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         match answer {
             Err(refused) if Box::pin(self.is_refused_by_move(&refused)).await => {
-                read(self.ask(request()?).await?)
+                read(self.ask_prepared(Prepared::new(schema_epoch, request()?)).await?)
             }
             answer => answer,
         }

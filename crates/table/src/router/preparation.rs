@@ -1,4 +1,4 @@
-//! Prepares a request again after another node has changed the table's attributes.
+//! Prepares a request again after the table was transformed or moved.
 //!
 //! The rejected call cannot be resent, because its record was encoded for the old attributes.
 
@@ -8,7 +8,7 @@ use crate::error::TableError;
 use crate::table::Table;
 
 impl Table {
-    /// Runs `request`, which encodes and sends one operation. On a replicated table, it runs again if a schema change
+    /// Runs `request`, which encodes and sends one operation. It runs again if a schema change
     /// has rejected the operation. One deadline covers all runs.
     ///
     /// # Errors
@@ -20,17 +20,17 @@ impl Table {
     {
         // Reading the clock is a significant part of an operation that does not wait.
         let began = (self.id().is_shared() && !self.answers_at_once()).then(Instant::now);
-        let shape = self.shape();
+        let seen = (self.shape(), self.schema_epoch());
         let mut rejection = match request().await {
-            Err(error) if self.is_schema_change(&error, shape) => error,
+            Err(error) if self.is_schema_change(&error, seen) => error,
             result => return result,
         };
         let repeat = async move {
             let mut deadline = self.router.deadline(began.unwrap_or_else(Instant::now));
             while deadline.pause().await {
-                let shape = self.shape();
+                let seen = (self.shape(), self.schema_epoch());
                 match deadline.cover(request()).await {
-                    Err(error) if self.is_schema_change(&error, shape) => rejection = error,
+                    Err(error) if self.is_schema_change(&error, seen) => rejection = error,
                     result => return result,
                 }
             }
@@ -39,14 +39,17 @@ impl Table {
         Box::pin(repeat).await
     }
 
-    /// Whether a change of a replicated table has rejected an operation that was prepared for the layout `shape`.
+    /// Whether a change has rejected an operation that was prepared for this layout, and in this schema epoch.
     #[cold]
-    fn is_schema_change(&self, error: &TableError, shape: u32) -> bool {
-        let is_changing = match error {
-            TableError::Transforming(_) => true,
-            TableError::BadRecord { .. } => self.shape() != shape || shape % 2 == 1,
+    fn is_schema_change(&self, error: &TableError, (shape, epoch): (u32, u64)) -> bool {
+        let is_reshaped = self.shape() != shape || shape % 2 == 1;
+        match error {
+            // Otherwise a restore has locked a local table, which can take long.
+            TableError::Transforming(_) => {
+                self.is_shared() || self.is_remote() || is_reshaped || self.check_epoch(epoch).is_err()
+            }
+            TableError::BadRecord { .. } => is_reshaped,
             _ => false,
-        };
-        is_changing && (self.is_shared() || self.is_remote())
+        }
     }
 }

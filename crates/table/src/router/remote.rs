@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon_store::Replica;
-use parking_lot::Mutex;
 
 use super::Destination;
 use super::partitioned::Merge;
@@ -38,13 +37,11 @@ pub(crate) struct Remote {
     group: AtomicU32,
     /// The table's partitioning, if any. Requests then go to its partitions.
     pub(crate) partitions: Option<Arc<Partitioned>>,
-    /// Held while the schema is refreshed, and while prepared records are checked against it.
-    renewing: Mutex<()>,
 }
 
 impl Remote {
     pub(crate) fn new(group: u32, partitions: Option<Arc<Partitioned>>) -> Self {
-        Self { group: AtomicU32::new(group), partitions, renewing: Mutex::default() }
+        Self { group: AtomicU32::new(group), partitions }
     }
 
     /// The error for an operation that needs local rows.
@@ -124,7 +121,7 @@ impl TableVersion {
     /// `Transforming` if the table's schema has changed since.
     #[cold]
     pub(crate) fn ask_prepared(&self, request: Prepared<Request>) -> Boxed<'_, Reply> {
-        let _renewing = self.remote.as_ref().map(|remote| remote.renewing.lock());
+        let _renewing = self.renewing.lock();
         match self.check_epoch(request.schema_epoch) {
             Ok(()) => self.ask(request.value),
             Err(refused) => Box::pin(std::future::ready(Err(self.explain(refused)))),
@@ -163,9 +160,8 @@ impl TableVersion {
 
     /// Adopts the current schema of a remote table.
     pub(crate) fn renew_schema(&self, schema: Schema, since: u64) {
-        let Some(remote) = &self.remote else { return };
-        let _renewing = remote.renewing.lock();
-        if self.schema().version() != schema.version() {
+        let _renewing = self.renewing.lock();
+        if self.is_remote() && self.schema().version() != schema.version() {
             self.begin_layout_change_after(since, &schema);
             self.set_schema(schema);
             self.end_layout_change();

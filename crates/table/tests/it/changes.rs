@@ -6,8 +6,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use mnemon_store::{Kind, ManualClock};
+use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
-use mnemon_table::{Catalog, Prepared, Reshape, Table, TableError};
+use mnemon_table::{Catalog, Reshape, Table, TableError, Transaction};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 const ROWS: i64 = 1_000;
@@ -65,7 +66,7 @@ fn held_at(
     let reshape = Reshape::by_name(&table.schema(), &new);
     let change = move |record: RecordRef<'_>| {
         if record.get(0).and_then(TermRef::as_int) == Some(key) {
-            reached.send(()).expect("the test waits");
+            let _ = reached.send(());
             // The end of the test also unblocks the transformation, by dropping the sender.
             let _ = gone.recv_timeout(DEADLINE);
         }
@@ -90,7 +91,7 @@ async fn a_transformation_reports_progress_and_can_be_cancelled() {
         let change = &changes[0];
         assert_eq!(
             (change.table.as_str(), change.what.as_str(), change.phase),
-            ("t", "transform", "computing")
+            ("t", "transform", "transforming")
         );
         assert!(
             change.done < ROWS as u64 && change.total == ROWS as u64 && !change.is_cancelled,
@@ -154,12 +155,19 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
             })
         };
         // Wait for a phase and row count that vary with each iteration.
-        let wanted = ["computing", "writing", "indexing", "indexing"][turn as usize / 2 % 4];
+        let wanted = match turn / 2 % 3 {
+            _ if is_index => "indexing",
+            0 => "transforming",
+            1 => "catching up",
+            _ => "switching",
+        };
         let rows = u64::from(turn * 37) % ROWS as u64;
         let is_there = || {
             let changes = catalog.admin().changes();
             changing.is_finished()
-                || changes.first().is_some_and(|change| change.phase == wanted && change.done >= rows)
+                || changes
+                    .first()
+                    .is_some_and(|change| change.phase == wanted && change.done >= rows.min(change.total))
         };
         while !is_there() {
             tokio::task::yield_now().await;
@@ -210,36 +218,49 @@ async fn a_record_that_expires_during_a_transformation_stays_expired() {
     assert_eq!(table.local().unwrap().size() as i64, ROWS - ROWS / 10);
 }
 
-/// Regression: a transaction that began while a table was write-locked recorded the lock's schema version,
-/// and could therefore write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_that_begins_during_a_transformation_writes_after_it() {
-    let (catalog, table, _) = filled(Kind::Set).await;
-    let (done, reached, go) = held_at(&catalog, &table, 500);
-    reached.recv_timeout(DEADLINE).unwrap();
-    let writing = {
-        let (catalog, table) = (catalog.clone(), table.clone());
-        tokio::spawn(async move {
-            catalog
-                .transaction(|tx| {
-                    let table = table.clone();
-                    async move {
-                        let fields = [TermRef::from(5_000i64), TermRef::from(3i64), TermRef::from("old")];
-                        // The transformation may end between this and the write.
-                        let (epoch, arity) = (table.schema_epoch(), table.schema().arity());
-                        let record = Record::new(fields[..arity].iter().copied())?;
-                        tx.write(&table, Prepared::new(epoch, record.as_ref())).await.map(|()| arity)
-                    }
-                })
-                .await
-        })
-    };
-    while catalog.conflicts() == 0 && !writing.is_finished() {
-        tokio::task::yield_now().await;
+async fn writes_during_a_transformation_succeed_and_are_transformed_too() {
+    for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
+        let (catalog, table, _) = filled(kind).await;
+        let (done, reached, go) = held_at(&catalog, &table, 500);
+        reached.recv_timeout(DEADLINE).unwrap();
+        let record =
+            |id: i64| Record::new([TermRef::from(id), TermRef::from(9i64), TermRef::from("y")]).unwrap();
+        table.write_with_ttl(record(5_000).as_ref(), 60_000).await.unwrap();
+        table.local().unwrap().dirty_write(record(5_001).as_ref()).unwrap();
+        assert_eq!(table.delete(&Term::Int(1)).await, Ok(true));
+        let write = |tx: Transaction| {
+            let (table, record) = (table.clone(), record(5_002));
+            async move { tx.write(&table, record.as_ref()).await }
+        };
+        catalog.transaction(write).await.unwrap();
+        go.send(()).unwrap();
+        done.await.unwrap().unwrap();
+
+        let written = table.index_read("age", &Term::Int(9)).await.unwrap();
+        assert_eq!(Vec::from_iter(written.iter().map(|object| object.record().arity())), [2; 3], "{kind:?}");
+        assert_eq!(table.time_to_live_ms(Term::Int(5_000)).await, Ok(Some(60_000)));
+        assert_eq!(table.count_rows().await, Ok(ROWS as u64 + 2));
     }
-    assert!(!writing.is_finished(), "it has written to a table that is being transformed");
-    go.send(()).unwrap();
-    assert_eq!(done.await.unwrap(), Ok(ROWS as u64));
-    assert_eq!(writing.await.unwrap(), Ok(2), "it writes the new shape");
-    assert_eq!(table.local().unwrap().size() as i64, ROWS + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_was_written_during_a_transformation_keeps_its_own_schema() {
+    let (catalog, table, _) = filled(Kind::Set).await;
+    let record = Record::new([TermRef::from(500i64), TermRef::from(9i64), TermRef::from("y")]).unwrap();
+    let (done, reached, go) = held_at(&catalog, &table, 500);
+    let mut objects = Vec::new();
+    // The second write follows the first commits of the copy.
+    for _ in 0..2 {
+        reached.recv_timeout(DEADLINE).unwrap();
+        table.write(record.as_ref()).await.unwrap();
+        objects.extend(table.read(&Term::Int(500)).await.unwrap());
+        go.send(()).unwrap();
+    }
+    drop(go);
+    done.await.unwrap().unwrap();
+    objects.extend(table.select(&Query::all()).await.unwrap());
+    for object in objects {
+        assert_eq!(table.schema_of(object.version()).arity(), object.record().arity());
+    }
 }

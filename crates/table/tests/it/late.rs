@@ -1,8 +1,6 @@
 //! Writes that pause between validation and submission while the table changes.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
 use mnemon_store::Kind;
 use mnemon_table::schema::{AccessMode, AttributeType, Schema};
@@ -21,14 +19,6 @@ fn run<F: Future>(work: F) -> F::Output {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(work)
 }
 
-/// Polls a future once. Operations on a local table are ready immediately.
-fn now<T>(work: impl Future<Output = T>) -> T {
-    match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(answer) => answer,
-        Poll::Pending => panic!("it waits"),
-    }
-}
-
 fn record(key: i64) -> Record {
     Record::new(&[Term::Int(key), Term::Int(1), Term::from("x")]).unwrap()
 }
@@ -36,17 +26,17 @@ fn record(key: i64) -> Record {
 type Write = fn(&Table) -> Result<(), TableError>;
 
 const WRITES: [(&str, Write); 9] = [
-    ("write", |table| now(table.write(record(1).as_ref()))),
-    ("insert_new", |table| now(table.insert_new(record(1).as_ref())).map(drop)),
-    ("update_counter", |table| now(table.update_counter(&Term::Int(1), 1, 1)).map(drop)),
-    ("write_all", |table| now(table.write_all(&[record(1), record(2)]))),
+    ("write", |table| run(table.write(record(1).as_ref()))),
+    ("insert_new", |table| run(table.insert_new(record(1).as_ref())).map(drop)),
+    ("update_counter", |table| run(table.update_counter(&Term::Int(1), 1, 1)).map(drop)),
+    ("write_all", |table| run(table.write_all(&[record(1), record(2)]))),
     ("dirty_write", |table| table.local().unwrap().dirty_write(record(1).as_ref())),
     ("dirty_insert_new", |table| table.local().unwrap().dirty_insert_new(record(1).as_ref()).map(drop)),
     ("dirty_update_counter", |table| {
         table.local().unwrap().dirty_update_counter(&Term::Int(1), 1, 1).map(drop)
     }),
     ("dirty_delete", |table| table.local().unwrap().dirty_delete(&Term::Int(0)).map(drop)),
-    ("delete_object", |table| now(table.delete_object(record(0).as_ref())).map(drop)),
+    ("delete_object", |table| run(table.delete_object(record(0).as_ref())).map(drop)),
 ];
 
 /// Changes the table in the middle of a write. Returns the write's result and the records afterwards.
@@ -62,7 +52,7 @@ fn write_during_change(
     // The writer pauses when it reads the clock, which an overwrite does only if it reports the old row.
     let _subscription = table.subscribe(Detail::Detailed, None).unwrap();
     let changed = catalog.clone();
-    pause.before_next(move || change(changed));
+    pause.before_next(move || std::thread::spawn(move || change(changed)).join().unwrap());
     let answer = write(&table);
     assert!(pause.is_over(), "the writer has paused");
     let records = run(table.fold(Vec::new(), |mut records, record| {

@@ -60,10 +60,10 @@ fn events_around_a_transformation_name_the_attributes_of_each_record_s_own_shape
     client.say("T.SUBSCRIBE t DETAILED");
     other.set_up(&["T.WRITE t [1,2,3]"]);
     assert_eq!(other.say("T.TRANSFORM t ATTRS k,b,a,c"), ":1\r\n");
-    let records: Vec<String> =
-        std::iter::from_fn(|| parts(&mut client)).flatten().filter(|part| part.starts_with('{')).collect();
-    let (old, new) = (r#"{"k":1,"a":2,"b":3}"#, r#"{"k":1,"b":3,"a":2,"c":null}"#);
-    assert!(records == [old, old, new] || records == [old, new, old], "{records:?}");
+    other.set_up(&["T.WRITE t [2,3,2,4]"]);
+    let mut parts = Vec::from_iter(std::iter::from_fn(|| parts(&mut client)).flatten());
+    parts.retain(|part| part.starts_with('{') || part == "lagged");
+    assert_eq!(parts, [r#"{"k":1,"a":2,"b":3}"#, "lagged", r#"{"k":2,"b":3,"a":2,"c":4}"#]);
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Admin {
         let changing = self.changing.lock().await;
         listed.check_cancelled()?;
         self.directory().user_table(source.name())?.check_schema_is(&source)?;
-        listed.end(migrate_locally(&self, changing, schema, &listed).await)
+        listed.end(migrate_locally(&self, changing, schema, None, &listed).await.map(drop))
     }
 }
 

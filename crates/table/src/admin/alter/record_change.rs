@@ -6,12 +6,14 @@ use mnemon_store::collection::Bag;
 use mnemon_store::{Collection, Row, Value};
 use mnemon_term::{Record, RecordRef};
 
-use super::moving::RowMapping;
 use crate::error::TableError;
 use crate::schema::Schema;
 
 /// Returns a new record for each given one, in the same order. It runs on a thread that may block.
 pub type RecordChange = Box<dyn Fn(&[RecordRef<'_>]) -> Result<Vec<Record>, TableError> + Send>;
+
+/// Transforms some rows during a migration, and returns them in the same order.
+pub(crate) type RowMapping = Box<dyn Fn(&[Row]) -> Result<Vec<Row>, TableError> + Send>;
 
 pub(crate) fn one_by_one(
     change: impl Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
@@ -24,7 +26,7 @@ pub(crate) fn row_mapping(schema: Schema, change: RecordChange) -> RowMapping {
 }
 
 /// The encoded records of a row.
-pub(super) fn bodies(row: &Row) -> Vec<&[u8]> {
+fn bodies(row: &Row) -> Vec<&[u8]> {
     match row.value() {
         Value::Collection(Collection::Bag(bag)) => bag.iter().collect(),
         _ => vec![row.body()],
@@ -32,11 +34,7 @@ pub(super) fn bodies(row: &Row) -> Vec<&[u8]> {
 }
 
 /// The new encoded records of each row.
-pub(super) fn new_bodies(
-    schema: &Schema,
-    rows: &[Row],
-    change: &RecordChange,
-) -> Result<Vec<Vec<Vec<u8>>>, TableError> {
+fn new_bodies(schema: &Schema, rows: &[Row], change: &RecordChange) -> Result<Vec<Vec<Vec<u8>>>, TableError> {
     let old = Vec::from_iter(rows.iter().map(bodies));
     let records = Vec::from_iter(old.iter().flatten().map(|body| RecordRef::trusted(body)));
     let mut new = change(&records)?.into_iter();

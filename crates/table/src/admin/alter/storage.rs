@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
-use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
+use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError};
 
 use crate::admin::migration::migrate_locally;
 use crate::admin::{Admin, LayoutChange};
@@ -23,13 +23,6 @@ pub trait StorageController: Send + Sync {
     /// # Errors
     /// The errors of that method.
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError>;
-
-    /// Same as [`mnemon_store::Store::publish_rewrite`].
-    ///
-    /// # Errors
-    /// The errors of that method.
-    fn publish_rewrite(&self, table: TableId, definition: Vec<u8>, job: &SchemaJob)
-    -> Result<(), StoreError>;
 }
 
 impl Admin {
@@ -89,7 +82,8 @@ impl Admin {
                     Err(refused) => return listed.end(Err(refused)),
                 };
                 if copies_rows(old.storage(), storage) {
-                    return listed.end(migrate_locally(&admin, changing, schema, &listed).await);
+                    return listed
+                        .end(migrate_locally(&admin, changing, schema, None, &listed).await.map(drop));
                 }
                 listed.begin()?;
                 listed.end(admin.change_storage(&table, storage, durability, listed.job()).await)
@@ -124,22 +118,10 @@ impl Admin {
     ///
     /// # Errors
     /// `Unsupported` on a node without a data directory.
-    pub(crate) fn storage_controller(&self, table: &Table) -> Result<Arc<dyn StorageController>, TableError> {
+    fn storage_controller(&self, table: &Table) -> Result<Arc<dyn StorageController>, TableError> {
         let cause = "this node has no data directory; restart it with one";
         let controller = self.controller.get().and_then(Weak::upgrade);
         controller.ok_or_else(|| TableError::Unsupported { table: table.name(), cause })
-    }
-
-    /// Persists the rewritten rows as the table's state on disk.
-    pub(crate) async fn publish_rewrite(
-        &self,
-        table: &Table,
-        schema: &Schema,
-        job: &Arc<SchemaJob>,
-    ) -> Result<(), TableError> {
-        let controller = self.storage_controller(table)?;
-        let (id, definition, job) = (table.id(), definition(schema)?, job.clone());
-        blocking(self, move || controller.publish_rewrite(id, definition, &job)).await
     }
 }
 

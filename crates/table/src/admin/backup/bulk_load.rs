@@ -45,6 +45,8 @@ pub struct BulkLoad<'c> {
     changing: Option<MutexGuard<'c, ()>>,
     table: Arc<Table>,
     way: LoadMode,
+    /// For a transformation of a local table, the clocks of the commits so far.
+    transformed_at: Option<Vec<u64>>,
     finished: bool,
 }
 
@@ -130,7 +132,7 @@ impl Admin {
         placeholder: Option<ReservedName>,
     ) -> BulkLoad<'c> {
         let way = LoadMode::Reserved { sealed: table.schema().version(), fence: None, rows, placeholder };
-        BulkLoad { admin: self, changing, table, way, finished: false }
+        BulkLoad { admin: self, changing, table, way, transformed_at: None, finished: false }
     }
 
     async fn begin_hidden_load<'c>(
@@ -171,7 +173,7 @@ impl Admin {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load = BulkLoad { admin: self, changing, table, way, finished: false };
+        let bulk_load = BulkLoad { admin: self, changing, table, way, transformed_at: None, finished: false };
         if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
@@ -199,14 +201,28 @@ impl Admin {
             // A replicated table is never locked, because its group would release the lock when this node restarts.
             if table.is_remote() || table.is_shared() {
                 let way = LoadMode::Elsewhere { partitions: None, large_rows: Vec::new() };
-                return Ok(BulkLoad { admin: self, changing: Some(changing), table, way, finished: true });
+                return Ok(BulkLoad {
+                    admin: self,
+                    changing: Some(changing),
+                    table,
+                    way,
+                    transformed_at: None,
+                    finished: true,
+                });
             }
             // A damaged table must be cleared first.
             table.check_replaceable()?;
             let sealed = table.next_schema_version();
             let way = LoadMode::InPlace { sealed, begun: false };
             // Create the guard first, so that writes are unblocked if this future is dropped.
-            let bulk_load = BulkLoad { admin: self, changing: Some(changing), table, way, finished: false };
+            let bulk_load = BulkLoad {
+                admin: self,
+                changing: Some(changing),
+                table,
+                way,
+                transformed_at: None,
+                finished: false,
+            };
             bulk_load.table.set_version(sealed, true).await?;
             Ok(bulk_load)
         })
@@ -231,6 +247,13 @@ impl<'c> BulkLoad<'c> {
     #[must_use]
     pub fn is_elsewhere(&self) -> bool {
         matches!(self.way, LoadMode::Elsewhere { .. })
+    }
+
+    /// Declares that the rows of a hidden successor have another shape. It is locked like a reserved table, so that its
+    /// rows, which replace others, are not refused for `max_memory`.
+    pub(in crate::admin) async fn begin_transformation(&mut self) -> Result<(), TableError> {
+        self.transformed_at = Some(Vec::new());
+        Ok(self.table.set_version(self.table.schema_version(), true).await?)
     }
 
     /// Makes a reserved table replace the table that has this fence.
@@ -384,10 +407,15 @@ impl<'c> BulkLoad<'c> {
         let mut checks = Vec::new();
         if let LoadMode::InPlace { sealed, .. } | LoadMode::Reserved { sealed, .. } = &self.way {
             checks.push(Check::Schema { table: self.table.id(), version: *sealed });
+        } else if self.transformed_at.is_some() {
+            checks.push(Check::Schema { table: self.table.id(), version: self.table.schema_version() });
         }
         let time_ms = self.table.now_ms();
         let commit = Commit { time_ms, checks, ops, with_before: false };
         let applied = self.table.replica().commit(&commit).await;
+        if let (Some(clocks), Ok(applied)) = (&mut self.transformed_at, &applied) {
+            clocks.push(applied.clock);
+        }
         if let LoadMode::InPlace { begun, .. } = &mut self.way {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
@@ -463,6 +491,9 @@ impl<'c> BulkLoad<'c> {
             LoadMode::Aside { .. } => {
                 self.build_indexes(job).await?;
                 job.decide()?;
+                if let Some(clocks) = self.transformed_at.take() {
+                    self.table.begin_layout_of_copy(clocks);
+                }
                 self.install().await
             }
             LoadMode::Elsewhere { .. } => Ok(()),

@@ -1,4 +1,4 @@
-//! Migrates a local table to another local table, which has other storage or another key order.
+//! Migrates a local table to another local table, which has other storage, another key order or transformed records.
 //!
 //! No other node takes part, so there is no job, and a crash leaves either the old table or the new one.
 
@@ -9,38 +9,47 @@ use super::fence::{Fenced, LIFTED_MAX};
 use super::target::Target;
 use super::{Copying, Migration};
 use crate::admin::Admin;
+use crate::admin::alter::record_change::RowMapping;
 use crate::admin::jobs::changes::ChangeGuard;
 use crate::error::TableError;
 use crate::rekeying::Rekeying;
 use crate::schema::Schema;
 
-/// Replaces a local table with a copy that has `schema`. Writes continue, and wait only during the switch.
+/// Replaces a local table with a copy that has `schema`, and returns the number of its records. Writes continue, and
+/// wait only during the switch.
 ///
 /// The schema lock is released last. Otherwise the end of this move could unlock or unmark the table during the next.
 pub(in crate::admin) async fn migrate_locally(
     admin: &Admin,
     _changing: MutexGuard<'_, ()>,
     schema: Schema,
+    mapping: Option<RowMapping>,
     listed: &ChangeGuard<'_>,
-) -> Result<(), TableError> {
+) -> Result<u64, TableError> {
     let source = &admin.directory().user_table(schema.name())?.newest_handle();
     let (before, progress) = (&Schema::clone(&source.schema()), listed.job());
     let _moving = admin.directory.moving_locally(before.name());
     let rekeying = Rekeying::between(before, &schema);
-    let load = admin.begin_move(None, schema).await?;
+    let mut load = admin.begin_move(None, schema).await?;
     listed.begin()?;
     // Otherwise writes would wait while the indexes are built.
     load.build_indexes(progress).await?;
+    if mapping.is_some() {
+        load.begin_transformation().await?;
+    }
     // The fence is never lifted, because it waits for no other node.
-    let copying =
-        Copying { rekeying, lifted_fences: LIFTED_MAX, ..Copying::new(Target::Table(Box::new(load)), None) };
+    let copying = Copying {
+        rekeying,
+        lifted_fences: LIFTED_MAX,
+        ..Copying::new(Target::Table(Box::new(load)), mapping)
+    };
     let migration = Migration { admin, source, before, progress, attempt: AttemptId(0) };
-    let (Copying { target: Target::Table(mut load), fenced: Some(Fenced::Local(lock)), .. }, _) =
+    let (Copying { target: Target::Table(mut load), fenced: Some(Fenced::Local(lock)), .. }, records) =
         migration.fill(copying).await?
     else {
         return Err(TableError::Transforming(source.name()));
     };
     load.complete(progress).await?;
     lock.keep();
-    Ok(())
+    Ok(records)
 }

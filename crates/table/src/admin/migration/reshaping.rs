@@ -33,7 +33,7 @@ pub(in crate::admin) struct Reshaping {
 }
 
 impl Admin {
-    /// Submits the job and waits for it. Returns the number of records. Needs the format level `RESUMED_JOBS`.
+    /// Submits the job and waits for it. Returns the number of records.
     pub(crate) fn reshape_replicated(
         &self,
         source: Schema,

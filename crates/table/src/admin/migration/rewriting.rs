@@ -17,7 +17,7 @@ use super::staging::{Staging, aborted};
 use super::target::Target;
 use super::{Copying, Migration};
 use crate::admin::Admin;
-use crate::admin::alter::moving::RowMapping;
+use crate::admin::alter::record_change::RowMapping;
 use crate::admin::jobs::IfBusy;
 use crate::admin::lifecycle::reservation::{Claim, Replaces};
 use crate::directory::Moving;
