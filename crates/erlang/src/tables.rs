@@ -247,11 +247,17 @@ impl Tables {
         match verb {
             "write" | "insert_new" | "delete" | "delete_object" | "update_counter" => {
                 let table = self.writable(name, verb)?;
-                // Get the table version before parsing the write. If the table is moved before the write
-                // runs, that version forwards the write to the table's new location.
-                let version: &TableVersion = &table;
-                if let Some(write) = Write::parse(&table, verb, args)? {
-                    return Ok(Answer::from(write.run(version).await?).into());
+                let write = || async {
+                    // Get the table version before parsing the write. If the table is moved before the write
+                    // runs, that version forwards the write to the table's new location.
+                    let version: &TableVersion = &table;
+                    match Write::parse(&table, verb, args) {
+                        Ok(Some(write)) => write.run(version).await.map(|written| Ok(Some(written))),
+                        unparsed => Ok(unparsed.map(|_| None)),
+                    }
+                };
+                if let Some(written) = table.with_current_schema(write).await?? {
+                    return Ok(Answer::from(written).into());
                 }
             }
             "subscribe" if args.len() == 1 => {

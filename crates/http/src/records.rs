@@ -61,11 +61,16 @@ pub(crate) async fn list(
 
 async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records, TableError> {
     catalog.catch_up_if_unknown(name).await?;
-    let unsupported = |cause| TableError::Unsupported { table: name.to_owned(), cause };
     if catalog.get(name)?.is_database() {
-        return Err(unsupported("a Redis database has no records; use SCAN"));
+        let cause = "a Redis database has no records; use SCAN";
+        return Err(TableError::Unsupported { table: name.to_owned(), cause });
     }
     let table = catalog.open(name).await?;
+    table.with_current_schema(|| page(table.clone(), name, wanted)).await
+}
+
+async fn page(table: Arc<Table>, name: &str, wanted: &Wanted) -> Result<Records, TableError> {
+    let unsupported = |cause| TableError::Unsupported { table: name.to_owned(), cause };
     let schema = Arc::clone(&table.schema());
     let query = Query::from_json(wanted.condition.as_deref().unwrap_or("{}").as_bytes(), &schema)?;
     let (count, is_descending) = (wanted.end() + 1, wanted.descending.is_some());

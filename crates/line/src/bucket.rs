@@ -79,7 +79,7 @@ impl Bucket {
                     return Err(full());
                 }
                 let record = Record::new([TermRef::Binary(key), TermRef::Binary(value)])?;
-                Ok(table.write(record.as_ref()).await?)
+                Ok(table.with_current_schema(|| table.write(record.as_ref())).await?)
             }
         }
     }
@@ -103,7 +103,10 @@ impl Bucket {
                 let key = Bytes::from(key);
                 Ok(agent.update(move |bucket_state| bucket_state.delete(&key)).await?)
             }
-            Self::Table(table, _) => Ok(table.delete(&Term::Binary(key.into())).await.map(drop)?),
+            Self::Table(table, _) => {
+                let key = Term::Binary(key.into());
+                Ok(table.with_current_schema(|| table.delete(&key)).await.map(drop)?)
+            }
         }
     }
 

@@ -1,11 +1,15 @@
 //! Transformations and new fields, on replicated tables and from several callers at once.
 
+use std::cell::Cell;
+
 use mnemon::{Consistency, Error, Kind, Node, Placement, Table};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{cluster, stop};
+use crate::cluster::{cluster, cluster_with, stop};
 use crate::node;
+use crate::placements::{STRONG, define};
 use crate::remote::on;
+use crate::remote_commands::Client;
 
 #[derive(Serialize, Deserialize)]
 struct Euros {
@@ -193,5 +197,47 @@ async fn a_transformation_is_cancelled_from_another_node() {
     drop(resume);
     assert!(matches!((transformed, cancelled), (Err(Error::Cancelled(_)), Ok(true))));
     assert_eq!(cents(migrate(&nodes[1], "prices").await).await, 700);
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_is_refused_or_lost_while_a_table_is_transformed() {
+    const PIPELINED: usize = 8;
+    let nodes = cluster_with("transform_writers", 2, |node| {
+        node.resp(([127, 0, 0, 1], 0).into()).password("operator")
+    })
+    .await;
+    let (mut writer, mut operator) =
+        (Client::connect(&nodes[1], 0).await, Client::connect(&nodes[1], 0).await);
+    for name in ["local"].into_iter().chain(STRONG) {
+        let table = define::<Euros>(&nodes[1], name).await.unwrap();
+        table.write(&Euros { id: 1, euros: 0 }).await.unwrap();
+        table.write(&Euros { id: 2, euros: 0 }).await.unwrap();
+        let is_done = Cell::new(false);
+        let transform = async {
+            for attributes in ["id,extra,euros", "id,euros,extra"] {
+                operator.check(&[(&format!("T.TRANSFORM {name} ATTRS {attributes}"), "2")]).await;
+            }
+            is_done.set(true);
+        };
+        let commands = async {
+            let mut sum = 0;
+            while !is_done.get() {
+                writer.send(&vec![format!("T.COUNTER {name} 1 euros 1"); PIPELINED].join("\r\n")).await;
+                for _ in 0..PIPELINED {
+                    sum += 1;
+                    assert_eq!(writer.reply().await, sum.to_string(), "{name}");
+                }
+            }
+        };
+        let calls = async {
+            let mut sum = 0;
+            while !is_done.get() {
+                sum += 1;
+                assert_eq!(table.update_counter(&2, "euros", 1).await, Ok(sum), "{name}");
+            }
+        };
+        tokio::join!(transform, commands, calls);
+    }
     stop(nodes).await;
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::lost_replies::can_track;
 use super::{Caller, FirstAttempt, serve, wire};
 use crate::answer::Answer;
-use crate::command::find;
+use crate::command::{Run, find};
 use crate::failure::is_cross_group;
 use crate::protocol::ArgsBuf;
 use crate::session::BATCH;
@@ -108,6 +108,14 @@ impl Call for CommandCall {
 
     fn needs_first_replica(&self) -> bool {
         self.needs_first_replica
+    }
+
+    fn outlasts_schema_change(&self) -> bool {
+        // Each attempt plans a data command again. A restore locks a local table for longer than a request can wait.
+        let is_data =
+            |args: &ArgsBuf| find(args.as_args().name()).is_some_and(|of| matches!(of.run, Run::Data(_)));
+        self.batch().unwrap_or(&self.commands).iter().all(is_data)
+            && self.caller.host.catalog.directory().is_replicated(self.to.table())
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Answer> {

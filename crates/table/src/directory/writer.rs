@@ -18,7 +18,9 @@ use std::sync::{Arc, Weak};
 use mnemon_store::{Group, SchemaWatcher, Store, TableId};
 use parking_lot::MutexGuard;
 
+use super::encoding::{ASIDE, aside};
 use super::{Directory, Entry, Groups, PARTITIONS, SharedDirectory};
+use crate::router::Extent;
 use crate::table::Table;
 
 /// A change of the directory, which is published when this is dropped. It excludes other changes, and reads its own.
@@ -86,10 +88,19 @@ impl<'d> DirectoryWriter<'d> {
 
     pub(crate) fn set_reserved(&mut self, name: &str, is_reserved: bool) {
         if is_reserved {
-            self.reserved.insert(name.to_owned())
-        } else {
-            self.reserved.remove(name)
-        };
+            self.reserved.insert(name.to_owned());
+        } else if self.reserved.remove(name).is_some() && name.ends_with(ASIDE) {
+            self.end_move(name);
+        }
+    }
+
+    /// Records that a table's successor is reserved in its own group. Until that reservation ends, the writes to this
+    /// node's replica go through the router, which holds them during the switch.
+    pub(crate) fn begin_staging(&mut self, name: &str, store: &Store) {
+        self.set_reserved(&aside(name), true);
+        if self.handle_here(name).is_some_and(|table| std::ptr::eq(table.store(), store)) {
+            self.router.moves.begin(&aside(name), Extent::Node);
+        }
     }
 
     fn notify_watchers(&mut self) {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::remote::{Reply, Request};
 use super::{Outcome, Rejected};
 use crate::catalog::Catalog;
-use crate::directory::{MAIN, parent_of};
+use crate::directory::{MAIN, aside, parent_of};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::prepared::Prepared;
@@ -24,12 +24,13 @@ use crate::table_version::TableVersion;
 /// The nodes that a move concerns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// A local table is replaced by another, which needs no quorum.
+    /// A table is replaced by another in the same store, so no other group is involved.
     Node,
     Cluster,
 }
 
-/// The tables that are moving, by name.
+/// The tables that are moving, by name. A table whose successor is staged in its own group is listed under its
+/// [temporary name](aside), because a move to another group may begin or end meanwhile.
 #[derive(Default)]
 pub(crate) struct Moves {
     names: Mutex<BTreeMap<String, Extent>>,
@@ -84,7 +85,10 @@ impl Moves {
 
     #[inline]
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.has_any() && self.names.lock().contains_key(name)
+        self.has_any() && {
+            let names = self.names.lock();
+            names.contains_key(name) || names.contains_key(&aside(name))
+        }
     }
 
     pub(crate) fn extent_of(&self, name: &str) -> Option<Extent> {

@@ -109,6 +109,13 @@ impl Admin {
         let (schema, claim) =
             (stored.schema().clone(), Claim { replaces: Replaces::ReplicatedTable, attempt: None });
         let rows = self.reserve_name(group.clone(), new, claim).await?;
+        {
+            // The watcher does not report this node's own reservations, but it reports their end.
+            let mut directory = self.directory.write();
+            if rows.check_held().is_ok() {
+                directory.begin_staging(&replica.name(), replica.store());
+            }
+        }
         replica
             .open_session(Mutex::new(StagedRows { fence: None, rows, schema, group }), IDLE_LIMIT)
             .map(Reply::opened)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mnemon_store::{Group, Replica, Store, TableReplica};
 
 use crate::directory::groups::Groups;
-use crate::directory::{DirectoryWriter, Placeholder};
+use crate::directory::{DirectoryWriter, Placeholder, aside};
 use crate::error::TableError;
 use crate::local::StoredTable;
 use crate::router::remote::Remote;
@@ -126,6 +126,9 @@ impl DirectoryWriter<'_> {
     pub fn remove_group(&mut self, group: &Arc<dyn Group>) {
         let is_it = |store: &Store| std::ptr::eq(store, group.store());
         self.forget_opened(|table| group.store().copy(table).is_ok());
+        for table in self.tables().iter().filter(|table| is_it(table.store())) {
+            self.end_move(&aside(&table.name()));
+        }
         self.groups = Groups(self.groups.iter().filter(|other| !is_it(other.store())).cloned().collect());
         for tables in self.leaving.values_mut() {
             *tables = tables.iter().filter(|table| !is_it(table.first_version().store())).cloned().collect();
@@ -137,6 +140,7 @@ impl DirectoryWriter<'_> {
     pub(super) fn let_go(&mut self, table: &Arc<Table>) {
         let (name, newest) = (table.name(), table.newest_handle());
         self.set_replica(&name, None);
+        self.end_move(&aside(&name));
         // If there is no placeholder, the table was dropped.
         if let Ok(remote) = self.remote_table(&name, Some(table)) {
             self.afterwards(move || newest.redirect_without_locking(remote));

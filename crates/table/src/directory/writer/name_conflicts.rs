@@ -20,8 +20,8 @@ impl DirectoryWriter<'_> {
             self.forget_opened(|opened| opened == table);
             // Names are assigned by the main group. In a data group, a reservation only signals a
             // transformation.
-            if name.ends_with(ASIDE) {
-                self.set_reserved(name, true);
+            if let Some(of) = name.strip_suffix(ASIDE) {
+                self.begin_staging(of, store);
             }
             return;
         }
@@ -30,6 +30,8 @@ impl DirectoryWriter<'_> {
             self.being_replaced.insert(of.to_owned());
             if self.starts_move(store, table, of) {
                 self.router.moves.begin(of, Extent::Cluster);
+            } else {
+                self.begin_staging(of, store);
             }
         }
         let occupied = match database_number(name) {
