@@ -55,6 +55,10 @@ impl Failover {
     pub(crate) fn request(&mut self, grant: Grant) -> bool {
         let is_current = self.is_current(grant.member, grant.last_entry);
         if is_current {
+            debug_assert!(
+                self.grant.is_none_or(|held| held.member == grant.member),
+                "one member holds the grant"
+            );
             self.grant = Some(grant);
         }
         is_current

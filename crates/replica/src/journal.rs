@@ -320,6 +320,10 @@ impl Journal {
         while let Some((number, term, position)) = self.unsynced.front()
             && self.has_synced(*position)
         {
+            debug_assert!(
+                last.is_none_or(|(earlier, _)| earlier <= *number),
+                "records become durable in order"
+            );
             last = Some((*number, *term));
             self.unsynced.pop_front();
         }
@@ -377,6 +381,7 @@ impl Journal {
         snapshot: &UnpublishedSnapshot,
         carried: ResumePosition,
     ) -> Result<(), GroupError> {
+        debug_assert!(self.is_durable(carried), "the log has everything that a published snapshot lacks");
         snapshot.publish(&mut self.directory, carried.position.map_or(1, |position| position.sequence))?;
         self.snapshot = (carried.index, carried.bytes);
         Ok(())
@@ -415,6 +420,7 @@ impl Journal {
     }
 
     fn purge(&mut self, below: u64) -> Result<(), GroupError> {
+        debug_assert!(below <= self.directory.manifest().log_from, "the log after the snapshot is kept");
         self.purged = below;
         match self.log.as_ref().map_or(Ok(()), |log| log.purge(STREAM, below).map(drop)) {
             Err(cause @ (DiscError::Poisoned { .. } | DiscError::Closed)) => Err(cause.into()),

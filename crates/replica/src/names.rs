@@ -102,7 +102,8 @@ impl Claims {
                 publisher.send_modify(|names| {
                     names.insert(name.clone(), claim);
                 });
-                self.names.insert(name, claim);
+                let earlier = self.names.insert(name, claim);
+                debug_assert!(earlier.is_none(), "a name has at most one holder");
                 Some((claim, true))
             }
             NameChange::Free { name, claim } => {

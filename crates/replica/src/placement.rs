@@ -310,6 +310,7 @@ impl Groups {
         self.made = self.next_number(slots).ok_or_else(|| {
             StoreError::Exists(format!("cannot create a replica group: the maximum number ({SLOTS})"))
         })?;
+        debug_assert!(self.placed.keys().all(|group| *group < self.made), "the numbers of groups only grow");
         self.placed.insert(self.made, Placed { nodes, copies, storage, ..Placed::default() });
         Ok(self.made)
     }

@@ -144,6 +144,7 @@ impl ReplicaRegistry {
                     self.first = Some(self.last_member + 1);
                 }
                 self.last_member += 1;
+                debug_assert!(!self.replicas.contains_key(&self.last_member), "a member ID is used once");
                 self.replicas.insert(self.last_member, Registration { node, phase: ReplicaPhase::Active });
             }
             RegistryChange::Release { generation, member } if generation == self.generation => {
@@ -172,6 +173,10 @@ impl ReplicaRegistry {
         debug_assert!(
             self.replicas.iter().all(|(member, of)| self.member_on(of.node) == Some(*member)),
             "a node has at most one replica of a group"
+        );
+        debug_assert!(
+            !self.is_recovering() || self.first.is_none() && self.active().next().is_none(),
+            "a recovery fences every replica before it chooses the survivor"
         );
         self.choose_survivor(wanted);
         true

@@ -133,6 +133,7 @@ impl Retention {
         let on_disc = self.lowest_affordable(&positions, log, journal, demand);
         let unneeded = member.min_match_index(|_| true).min(demand.applied);
         let log = member.log_mut();
+        let first_in_memory = log.memory_start();
         if journal.is_in_ram() {
             log.shorten(unneeded, self.limits.retained);
             log.shorten(on_disc.min(demand.applied), self.limits.most);
@@ -143,6 +144,10 @@ impl Retention {
             log.evict(demand.applied, self.limits.most);
             log.forget_evicted(journal.purge_until(on_disc)?);
         }
+        debug_assert!(
+            log.memory_start() <= first_in_memory.max(demand.applied),
+            "only applied entries leave memory"
+        );
         let next = Vec::from_iter(demand.present.iter().filter_map(|of| of.next_index));
         if let Some(first) = log.retain_loaded(&next).filter(|_| !self.is_reading) {
             jobs.extend(self.start_read(first, log, journal).map(|(read, permit)| Job::Read(read, permit)));

@@ -206,5 +206,6 @@ fn make_only_member(
         let survivors = Survivors { voter: member, learners: BTreeSet::new(), last_member: number };
         machine.change_members(&to, &MemberChange::Recover(survivors))?;
     }
+    debug_assert!(number > old && machine.members.keys().eq([&number]), "the only member has a new ID");
     Ok(number)
 }

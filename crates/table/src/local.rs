@@ -107,6 +107,7 @@ impl LocalTable {
     #[must_use]
     #[inline]
     pub fn copy(&self) -> &Arc<TableReplica> {
+        debug_assert!(!self.is_remote(), "a remote table has no rows on this node");
         &self.stored.copy
     }
 

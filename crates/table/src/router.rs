@@ -287,6 +287,7 @@ impl Router {
 
     async fn attempt<C: Call>(&self, part: &mut Part<C>, deadline: Deadline) {
         let (call, to) = (&part.call, part.call.destination());
+        debug_assert!(part.is_repeatable(), "a write is repeated only after a rejection");
         let was_moving = self.is_moving(call);
         if to.is_for_client()
             && let Err(cause) = self.moves.agreed_on(to.table()).await

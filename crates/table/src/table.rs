@@ -109,6 +109,10 @@ impl Table {
             self.redirect_without_locking(next.clone());
             return next.current.begin_schema_epoch();
         }
+        debug_assert!(
+            self.current.is_remote() || self.current.id().is_shared() || self.current.is_write_locked(),
+            "the old rows accept no write after a move"
+        );
         let _renewing = next.current.renewing.lock();
         let version = next.current.schema_version();
         // Block ordinary writes until the old version is unreachable, so that operations prepared for the old

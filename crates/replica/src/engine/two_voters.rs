@@ -113,6 +113,7 @@ impl Engine {
 
     /// Takes the other member's vote in memory, so that this member can commit the entry that records the change.
     fn continue_alone(&mut self, other: u64, change: fn(u64) -> MemberChange) -> Result<(), GroupError> {
+        debug_assert!(self.member.voters().voters.len() == 2, "only one of two voters continues alone");
         self.member.apply_change(Some(&change(other)))?;
         self.leasing.reset(&self.context.shared.lease, self.now_ms());
         self.member.campaign_if_sole_voter(self.base.own);

@@ -156,8 +156,8 @@ impl Transactions {
         head: &ProposalHead,
         body: &DecodedBody<'_>,
     ) -> Result<Option<Answer>, StoreError> {
+        debug_assert!(self.has_locks() || self.queue.waiting.is_empty(), "no proposal overtakes the queue");
         match body {
-            // Without locks, the queue is empty too.
             _ if !self.has_locks() => Ok(None),
             DecodedBody::Other(body) => self.queue_body(index, *head, body),
             DecodedBody::Write(write, request) => {

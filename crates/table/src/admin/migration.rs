@@ -120,7 +120,11 @@ impl<'m> Migration<'m> {
         try_join_all(waits).await.map(drop)
     }
 
-    async fn switch(&self, Copying { mut target, fenced, .. }: Copying<'m>) -> Result<(), TableError> {
+    async fn switch(
+        &self,
+        Copying { mut target, fenced, deferred, .. }: Copying<'m>,
+    ) -> Result<(), TableError> {
+        debug_assert!(deferred.is_empty(), "the target has every row before the switch");
         self.progress.decide()?;
         match fenced {
             Some(Fenced::Replicated(fence)) => target.switch(Some(fence)).await,

@@ -55,6 +55,7 @@ impl<T: Clone + Eq + Hash> Frequent<T> {
             let median = *samples.select_nth_unstable(CAPACITY / 2).1;
             counts.retain(|_, count| count.samples > median);
         }
+        debug_assert!(counts.len() < CAPACITY, "the number of items is limited");
         let count = counts.entry(item).or_default();
         *count = Count { samples: count.samples + 1, weight: count.weight + weight };
     }

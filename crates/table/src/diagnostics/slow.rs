@@ -82,6 +82,7 @@ impl SlowLog {
         {
             shapes.remove(&oldest);
         }
+        debug_assert!(shapes.len() < CAPACITY, "the number of shapes is limited");
         let (count, total, longest) = (known.count + 1, known.total + took, known.longest.max(took));
         shapes.insert(id, SlowShape { plan, count, total, longest, last_ms: table.now_ms() });
     }

@@ -183,6 +183,10 @@ impl Sender {
         if page.len() > page_bytes {
             self.unsent = page.split_off(page_bytes).into();
         }
+        debug_assert!(
+            !is_finished || self.unsent.is_empty() && self.scanned.len() == 0,
+            "a round skips no row"
+        );
         (self.has_ended_round, self.last_page) = (is_finished, page);
         self.pages += 1;
         if let Source::Live(tracker) = &self.source { tracker.check().map_err(failed) } else { Ok(()) }

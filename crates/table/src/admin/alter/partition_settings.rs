@@ -66,6 +66,10 @@ impl Admin {
         let goal = self.directory().goal_of_partition(stored.schema()).ok_or_else(interfered)?;
         let version = replica.next_schema_version().max(stored.schema().version() + 1);
         let schema = stored.schema().with_settings(goal.partition_settings(), version)?;
+        debug_assert!(
+            schema.version() > stored.schema().version(),
+            "a partition never returns to an earlier schema"
+        );
         let redefine = stored.replace(schema, goal.index_ids().to_vec())?;
         replica.replica().change_guarded(redefine).await.map_err(|refused| match refused {
             // `explain` would report a fenced table as read-only if it is both, and the router would not retry.

@@ -195,6 +195,10 @@ impl ChangeGuard<'_> {
     pub(crate) fn begin(&self) -> Result<(), TableError> {
         self.check_cancelled()?;
         let (table, what) = (&self.change.table, &self.change.what);
+        debug_assert!(
+            self.changes.0.lock().iter().any(|listed| Arc::ptr_eq(listed, &self.change)),
+            "a change is listed until it ends"
+        );
         tracing::info!(table, what, "table change started");
         Ok(())
     }

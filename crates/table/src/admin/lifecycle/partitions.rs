@@ -120,6 +120,7 @@ impl Admin {
         schema: &Schema,
         claim: Claim,
     ) -> Result<NewPartitions, TableError> {
+        debug_assert!(claim.attempt.is_some(), "partitions are created by an attempt of a job");
         let (name, placements) = (schema.name(), self.placements_of_partitions(schema)?);
         let layout = self.next_layout(schema)?;
         let located = Located { partition_layout: Some(layout), ..Located::new(schema, PARTITIONS) };

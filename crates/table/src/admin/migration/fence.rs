@@ -93,6 +93,10 @@ impl<'m> Migration<'m> {
         streams: &mut [RowStream],
         copying: &mut Copying<'m>,
     ) -> Result<(), TableError> {
+        debug_assert!(
+            streams.iter().all(|stream| stream.has_ended_round),
+            "the last round begins behind the fence"
+        );
         try_join(self.copy_changes(streams, copying), self.check_schema()).await.map(drop)
     }
 

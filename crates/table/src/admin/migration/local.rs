@@ -49,7 +49,9 @@ pub(in crate::admin) async fn migrate_locally(
     else {
         return Err(TableError::Transforming(source.name()));
     };
+    debug_assert!(source.first_version().is_write_locked(), "the switch happens behind the fence");
     load.complete(progress).await?;
+    debug_assert!(source.id() == load.table().id(), "a move ends after the handles lead to the new rows");
     lock.keep();
     Ok(records)
 }

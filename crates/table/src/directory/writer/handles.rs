@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{Group, Replica, Store, TableReplica};
 
 use crate::directory::groups::Groups;
@@ -64,6 +65,12 @@ impl DirectoryWriter<'_> {
     /// Publishes this node's replica of a table, and redirects any remote handle to it.
     pub(super) fn show_copy(&mut self, copy: Arc<TableReplica>, replica: Arc<dyn Replica>, schema: Schema) {
         let name = schema.name().to_owned();
+        debug_assert!(
+            copy.id().is_in(EVENTUAL_GROUP)
+                || self.groups.is_main(replica.store())
+                || self.placeholder(&name).is_some(),
+            "a table in a data group is visible only while its placeholder is open"
+        );
         let table = match self.update(&name, |entry| entry.remote.take()) {
             Some(remote) => {
                 let table = Table::after(&remote, schema, copy, replica);

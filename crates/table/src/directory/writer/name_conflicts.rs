@@ -108,6 +108,10 @@ impl DirectoryWriter<'_> {
 
     /// Redirects all users of a local table to the replicated one.
     fn replace_own(&mut self, own: &Arc<Table>, new: &Arc<Table>) {
+        debug_assert!(
+            own.is_shared() || own.is_remote() || own.is_given_up(),
+            "a replicated table hides only a local one that was given up"
+        );
         self.shared.moved.expect_move(own);
         self.lead_on(&new.name(), own, new);
         let old = own.first_version();
