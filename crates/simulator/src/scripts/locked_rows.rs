@@ -4,13 +4,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::steps::{OBSERVER, retry, within};
+use super::steps::{OBSERVER, retry, until, within};
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, POLL};
 use crate::invariants::alarms::has_alarm;
-use crate::timeline;
+use crate::{holdings, timeline};
 
 /// The node that has `db2`, and decides the transactions.
 const PRIMARY: usize = 2;
@@ -32,6 +32,13 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         });
     }
     sleep(Duration::from_secs(1)).await;
+    // The writers may run in step, so the primary is killed just after a prepare.
+    let is_locked = || {
+        let replica = holdings::catalogs(cluster)[OBSERVER].1.get("db1").expect("a database exists");
+        replica.here().is_some_and(|rows| rows.has_prepared_writes())
+    };
+    drop(timeout(POLL, until(cluster, "the end of the locks", async || !is_locked())).await);
+    until(cluster, "a prepare", async || is_locked()).await;
     let _down = cluster.hold(PRIMARY);
     cluster.kill(PRIMARY);
     writers.join_all().await;
