@@ -13,7 +13,7 @@ impl FormatLevel {
     /// The lowest level at which this version runs. A cluster that was stored below it is raised to it at its start.
     pub const OLDEST: Self = Self(18);
     /// Adds the default placement that a cluster stores, reports of damaged replicas, events without values, large
-    /// rows in pieces, and the checks that a write or a snapshot fits on a node.
+    /// rows in pieces, searches within an attempt, and the checks that a write or a snapshot fits on a node.
     pub const SAFE_DEFAULTS: Self = Self(19);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);
@@ -22,15 +22,6 @@ impl FormatLevel {
     pub const GROUP_SOURCES: Self = Self(16);
     /// For replay: from this level on, the main group records lost data and failovers.
     pub const LOSSES: Self = Self(18);
-
-    /// Adds transactions over several groups, and their locks.
-    pub const TWO_PHASE_COMMIT: Self = Self(9);
-    /// Adds the reads of transactions that buffer their writes on the coordinator.
-    pub const POINT_READS: Self = Self(18);
-    /// Adds commits in sessions that leave a receipt.
-    pub const COMMIT_IDS: Self = Self(18);
-    /// Adds commits with several receipts, and scripts that are forwarded by their digest.
-    pub const BATCHES: Self = Self(18);
 }
 
 impl Default for FormatLevel {

@@ -131,7 +131,7 @@ fn write_commit_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     text.single(
         "mnemon_transaction_conflicts_total",
         Kind::Counter,
-        "Transaction attempts aborted by a conflict.",
+        "Attempts that were repeated after a conflict or a move.",
         catalog.conflicts(),
     );
     let open = catalog.open_snapshots();

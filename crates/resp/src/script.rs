@@ -2,11 +2,11 @@
 //!
 //! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row
 //! that it read, it runs again. After repeated conflicts, writers of those rows wait for it (see
-//! [`mnemon_table::Contender`]). On a replicated database, scripts on the same keys share a commit (see [`batch`]).
+//! [`mnemon_table::Turn`]). On a replicated database, scripts on the same keys share a commit (see [`batch`]).
 
 pub(crate) mod batch;
-pub(crate) mod cross_group_rows;
-mod pending_commit;
+pub(crate) mod fetching;
+pub(crate) mod pending_commit;
 mod reach;
 pub(crate) mod reply;
 pub(crate) mod run;

@@ -72,7 +72,6 @@ use following::TableSubscription;
 pub(crate) use following::{NewSubscription, table_of_channel};
 pub use freshness::CatchUpFuture;
 use freshness::Freshness;
-pub(crate) use guard::{origin, too_many_conflicts};
 use listening::Listening;
 use local_writes::LocalWrites;
 pub(crate) use lookups::Lookups;

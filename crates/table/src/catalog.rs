@@ -10,6 +10,7 @@ mod submission;
 pub use durability::WriteMark;
 pub use loading::{TableDamage, TableLoading};
 pub use maintenance::Maintenance;
+pub(crate) use submission::CommitTables;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

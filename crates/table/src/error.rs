@@ -250,7 +250,7 @@ pub(crate) fn unnamed(id: TableId) -> String {
 
 /// Formats a table for an error message, as `table "name"`. A "the table with ID …" text is returned
 /// unchanged.
-fn describe_table(name: &str) -> String {
+pub(crate) fn describe_table(name: &str) -> String {
     if name.starts_with(UNNAMED) { name.to_owned() } else { format!("table {name:?}") }
 }
 

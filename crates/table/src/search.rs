@@ -5,13 +5,9 @@
 //! each had run at its position in the queue, but no lock is held during the scan.
 
 use mnemon_store::event::FieldChange;
-use mnemon_store::{
-    Applied, Before, Change, Check, Commit, CommitResult, Op, Overlay, Row, Snapshot, Source, Store, TableId,
-    TableOp, When, entry_keys,
-};
+use mnemon_store::{Before, Change, Op, Overlay, Row, Snapshot, Source, Store, TableId, When, entry_keys};
 use mnemon_term::Term;
 
-use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::local::reading::{self, KeyRange};
@@ -67,8 +63,8 @@ impl Search {
         }
     }
 
-    /// Runs the search on the state after the first `ahead` operations of a commit that was submitted with
-    /// [`Catalog::submit_around`].
+    /// Runs the search on the state after the first `ahead` operations of a commit that has
+    /// [kept the state before it](crate::Attempt::keep_state_before).
     ///
     /// # Errors
     /// Same as `run`.
@@ -87,34 +83,6 @@ impl Search {
             }
             Self::Select(query) => selection::select(view, table, query),
         }
-    }
-}
-
-impl Catalog {
-    /// Same as [`Catalog::submit`], but does not queue behind transactions that are being retried.
-    ///
-    /// # Errors
-    /// Same as `submit`.
-    pub fn submit_at_once<'a>(
-        &self,
-        checks: Vec<Check<'a>>,
-        ops: Vec<TableOp<'a>>,
-    ) -> CommitResult<Result<Applied, TableError>> {
-        self.submit_explained(&mut Commit { checks, ops, ..Commit::default() })
-    }
-
-    /// Like [`Catalog::submit_at_once`], but the result also holds the state around the commit, for
-    /// [`Search::run_in_commit`]. Drop it promptly, because it holds a snapshot. The snapshot covers only the
-    /// commit's group, so `ops` must include an operation on every table that will be searched.
-    ///
-    /// # Errors
-    /// Same as `submit`.
-    pub fn submit_around<'a>(
-        &self,
-        checks: Vec<Check<'a>>,
-        ops: Vec<TableOp<'a>>,
-    ) -> CommitResult<Result<Applied, TableError>> {
-        self.submit_explained(&mut Commit { checks, ops, with_before: true, ..Commit::default() })
     }
 }
 
@@ -279,12 +247,25 @@ impl LocalTable {
 }
 
 #[cfg(test)]
-mod tests {
-    use mnemon_store::{Cause, Expiry, Kind, ManualClock};
+pub(crate) mod tests {
+    use mnemon_store::{Applied, Cause, Check, Expiry, Kind, ManualClock, TableOp};
     use mnemon_term::{Record, TermRef};
 
     use super::*;
     use crate::schema::{AttributeType, Schema};
+    use crate::{Attempt, Catalog, Rejection};
+
+    /// Commits operations, and returns the state around them.
+    pub(crate) fn commit_around(
+        catalog: &Catalog,
+        checks: Vec<Check<'_>>,
+        ops: Vec<TableOp<'_>>,
+    ) -> Result<Applied, TableError> {
+        let mut attempt = Attempt::default();
+        attempt.defer(ops);
+        attempt.keep_state_before();
+        attempt.commit(catalog, checks).ready().unwrap().map_err(Rejection::into_error)
+    }
 
     fn record(key: i64, age: i64) -> Record {
         Record::new([TermRef::from(key), TermRef::from(age)]).unwrap()
@@ -323,7 +304,7 @@ mod tests {
             let clear = TableOp { table: table.id(), op: Op::Clear };
             let ops =
                 vec![put(&table, 3, 30), put(&table, 4, 31), delete(&table, 6), clear, put(&table, 9, 30)];
-            let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
+            let applied = commit_around(&catalog, Vec::new(), ops).unwrap();
             let before = applied.before.unwrap();
             // Later writes are not visible.
             table.write(record(5, 30).as_ref()).await.unwrap();
@@ -352,7 +333,7 @@ mod tests {
         table.write(record(1, 1).as_ref()).await.unwrap();
         let key = table.key_bytes(&Term::Int(1));
         let stale = Check::Key { table: table.id(), key: key.into(), version: 0 };
-        let refused = catalog.submit_around(vec![stale], vec![delete(&table, 1)]).ready().unwrap();
+        let refused = commit_around(&catalog, vec![stale], vec![delete(&table, 1)]);
         assert!(matches!(refused, Err(TableError::Conflict)));
         assert_eq!((table.local().unwrap().size(), catalog.store().open_snapshots()), (1, 0));
     }

@@ -182,7 +182,7 @@ const TOTALS: &[Series] = &[
         "conflicts",
         TABLES,
         PER_SECOND,
-        "Transaction attempts aborted by a conflict.",
+        "Attempts that were repeated after a conflict or a move.",
         Measure::Rate(|of| Some(of.conflicts as f64)),
     ),
     series("rows", TABLES, COUNT, "Rows in all tables.", Measure::Level(|of| Some(of.rows as f64))),

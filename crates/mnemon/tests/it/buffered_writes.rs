@@ -17,9 +17,8 @@ enum Step {
     InsertNew(Account),
     Delete(u32),
     DeleteObject(Account),
-    /// Fails if the sum overflows, which moves the attempt to sessions.
+    /// Fails if the sum overflows.
     Count(u32, i64),
-    /// Moves the attempt to sessions.
     Search,
     Nested {
         steps: Vec<Step>,

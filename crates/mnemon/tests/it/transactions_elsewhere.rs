@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use mnemon::{Error, Kind, Node, Placement, Table, TransactionOptions};
+use futures_util::future::join_all;
+use mnemon::{Consistency, Error, Kind, Node, Placement, Table, TransactionOptions};
 use tokio::time::timeout;
 
-use crate::cluster::{cluster, start_member, stop};
+use crate::cluster::{cluster, cluster_with, start_member, stop};
 use crate::processes::LIMIT;
 use crate::remote::on;
 
@@ -30,8 +31,88 @@ async fn transactions_work_from_a_node_without_a_replica() {
     a_read_only_transaction_sees_one_snapshot(near, far).await;
     needing_further_snapshots_is_not_a_conflict(far).await;
     a_steady_writer_does_not_starve_a_transaction(far).await;
+    an_eventual_table_shows_own_writes_or_one_state(near, far).await;
     a_search_finds_own_writes_in_one_partition_or_in_all(&nodes).await;
+    searches_see_no_phantoms(&nodes).await;
+    a_search_by_keys_finds_them_in_their_partitions(&nodes[2]).await;
     stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn searches_in_transactions_work_at_format_level_18() {
+    let nodes = cluster_with("remote_searches_at_18", 3, |node| node.max_format_level(18)).await;
+    a_search_finds_own_writes_in_one_partition_or_in_all(&nodes).await;
+    searches_see_no_phantoms(&nodes).await;
+    a_search_by_keys_finds_them_in_their_partitions(&nodes[2]).await;
+    stop(nodes).await;
+}
+
+/// It has no retry time, which an attempt without a conflict does not need.
+async fn a_search_by_keys_finds_them_in_their_partitions(node: &Node) {
+    let names = node.open_or_create::<(String, i64)>("names").partitioned(8);
+    let names = names.copies(Placement::Count(1)).await.unwrap();
+    let rows = Vec::from_iter(["a", "b", "c", "d"].map(|key| (key.to_owned(), 1)));
+    for row in &rows {
+        names.write(row).await.unwrap();
+    }
+    let options = TransactionOptions { deadline_ms: 0, ..TransactionOptions::default() };
+    for (query, count) in [(r#"{"key": "a"}"#, 1), (r#"{"key": {"in": ["a", "b", "c", "d", "e"]}}"#, 4)] {
+        let found = node.transaction_with(options, async |tx| {
+            let mut found = tx.select(&names, &names.query(query)?).await?;
+            found.sort_unstable();
+            tx.write(&names, &("z".to_owned(), 1)).await.map(|()| found)
+        });
+        assert_eq!(found.await.as_deref(), Ok(&rows[..count]), "{query}");
+    }
+}
+
+async fn an_eventual_table_shows_own_writes_or_one_state(near: &Node, far: &Node) {
+    let open = async |node: &Node| {
+        node.open_or_create::<Account>("eventual")
+            .copies(on(&["n1"]))
+            .consistency(Consistency::Eventual)
+            .await
+            .unwrap()
+    };
+    let (writer, accounts) = (open(near).await, open(far).await);
+    let written = far.transaction(async |tx| {
+        tx.write(&accounts, &(1, 1)).await?;
+        tx.read(&accounts, &1).await
+    });
+    assert_eq!(written.await, Ok(Some((1, 1))));
+    let read = far.transaction(async |tx| {
+        let first = tx.read(&accounts, &1).await?;
+        writer.write(&(2, 2)).await?;
+        Ok::<_, Error>((first, tx.read(&accounts, &2).await?))
+    });
+    assert_eq!(read.await, Ok((Some((1, 1)), None)));
+}
+
+/// Six transactions on three nodes each take a seat if their search finds fewer than three.
+async fn searches_see_no_phantoms(nodes: &[Node]) {
+    for (name, partitions) in [("seats", None), ("partitioned_seats", Some(4))] {
+        let book = async |id: u32| {
+            let node = &nodes[id as usize % nodes.len()];
+            let seats = node.open_or_create::<Account>(name).kind(Kind::OrderedSet);
+            let seats = match partitions {
+                Some(count) => seats.partitioned(count).copies(Placement::Count(2)).await.unwrap(),
+                None => seats.copies(on(&["n1", "n2"])).await.unwrap(),
+            };
+            let options = TransactionOptions { deadline_ms: 30_000, ..TransactionOptions::default() };
+            let booked = node.transaction_with(options, async |tx| {
+                let is_free = id > 0 && tx.range(&seats, ..).await?.len() < 3;
+                if is_free {
+                    tx.write(&seats, &(id, 1)).await?;
+                }
+                Ok::<_, Error>(is_free)
+            });
+            booked.await.unwrap()
+        };
+        // This call only creates the table.
+        book(0).await;
+        let booked = join_all((1..=6).map(&book)).await;
+        assert_eq!(booked.iter().filter(|is_booked| **is_booked).count(), 3, "{name}: {booked:?}");
+    }
 }
 
 async fn two_tables_and_a_search_share_one_transaction(near: &Node, far: &Node) {
@@ -167,7 +248,7 @@ async fn a_search_finds_own_writes_in_one_partition_or_in_all(nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_whose_replica_stops_midway_runs_again_and_applies_once() {
+async fn a_transaction_whose_replica_restarts_midway_runs_and_applies_once() {
     const NAME: &str = "replica_stops_midway";
     let mut nodes = cluster(NAME, 3).await;
     // With a single replica, the attempt is certain to be on the node that stops.
@@ -177,7 +258,6 @@ async fn a_transaction_whose_replica_stops_midway_runs_again_and_applies_once() 
     let committed = nodes[0].transaction(async |tx| {
         runs.set(runs.get() + 1);
         tx.update_counter(&accounts, &1, "val", 1).await?;
-        // A search needs a session.
         tx.first::<u32>(&accounts).await?;
         if let Some(replica) = running.take() {
             stop(vec![replica]).await;
@@ -191,7 +271,7 @@ async fn a_transaction_whose_replica_stops_midway_runs_again_and_applies_once() 
         }
         tx.write(&accounts, &(2, 1)).await
     });
-    assert_eq!((committed.await, runs.get()), (Ok(()), 2));
+    assert_eq!((committed.await, runs.get()), (Ok(()), 1));
     assert_eq!((accounts.read(&1).await, accounts.read(&2).await), (Ok(Some((1, 11))), Ok(Some((2, 1)))));
     nodes.extend(restarted.take());
     stop(nodes).await;

@@ -1,7 +1,6 @@
 //! Commands, scripts and transactions that use several partitions or groups.
 //!
-//! They run on this node, in a [`Workspace`] over fetched rows, and then commit atomically in all groups. After a
-//! conflict, the rows are locked and the commands run again.
+//! They run on this node, in a [`Workspace`] over fetched rows, and then commit atomically in all groups.
 
 mod batch;
 pub(super) mod forwarding;
@@ -12,10 +11,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_script::{ScriptError, Stop};
-use mnemon_table::cross_group::{Contention, CrossGroupAttempt, WatchedKey};
+use mnemon_script::ScriptError;
+use mnemon_table::cross_group::{WantedRow, WatchedKey};
 use mnemon_table::router::Destination;
-use mnemon_table::{Catalog, TableError, database_number};
+use mnemon_table::{
+    Again, Attempt, Catalog, Rejection, Retried, Stop, TableError, Turn, database_number, retry,
+};
 use tokio::time::Instant;
 
 use super::{Caller, RoutedTransaction, Tokens, tables_to_reach, watched_key};
@@ -23,7 +24,8 @@ use crate::answer::Answer;
 use crate::command::{Command, Context, Family, Run, Splitting, flag};
 use crate::lanes::Footprint;
 use crate::protocol::{Args, Reply};
-use crate::script::cross_group_rows::{CrossGroupRows, Interruption, WHOLE_TABLE, WantedRows};
+use crate::script::fetching::{Interruption, WHOLE_TABLE};
+use crate::script::pending_commit::PendingCommit;
 use crate::script::run::{MAX_RUN_TIME, refused};
 use crate::script::workspace::{Messages, Workspace};
 use crate::session::{PendingReply, ScriptContext};
@@ -73,7 +75,7 @@ pub(crate) fn run_across_groups(caller: Caller, command: &'static Command, args:
 }
 
 impl Caller {
-    /// The context of a workspace over [`CrossGroupRows`].
+    /// The context of a workspace over fetched rows.
     pub(super) fn cross_group_context(&self) -> ScriptContext<'_> {
         let Self { database: number, version, speaks_cluster, .. } = *self;
         let database = Cow::Owned(self.host.catalog.directory().cross_group_database(number));
@@ -103,111 +105,128 @@ async fn commit_together(
     within: Duration,
 ) -> Result<Vec<Vec<Answer>>, Blamed<Option<Answer>>> {
     let commands = || all.iter().flat_map(|transaction| &transaction.commands);
-    let mut on_thread =
+    let on_thread =
         commands().count() > MAX_INLINE_COMMANDS || commands().any(|(command, ..)| command.run.has_steps());
     let watched = all[0]
         .watches
         .iter()
         .map(|((_, key), token)| watched_key(key, token).filter(|of| of.table.is_shared()));
     let watched: Vec<_> = watched.collect::<Option<_>>().ok_or((None, Some(Reply::NullArray.into())))?;
-    let (catalog, mut contention, mut first_failure) =
-        (&all[0].caller.host.catalog, Contention::default(), None);
-    let batches = &all[0].caller.host.batches;
-    let mut has_conflicted = false;
-    loop {
-        let attempted = attempt(&all, &watched, &mut contention, (on_thread, within)).await;
-        has_conflicted |= matches!(attempted, Err((_, Interruption::Failed(TableError::Conflict))));
+    let catalog = all[0].caller.host.catalog.clone();
+    let together =
+        Together { all, watched, footprint, on_thread, within, has_conflicted: false, first_rejection: None };
+    retry(&catalog, Turn::default(), together).await.map_err(|cause| (None, Some(Answer::refused(&cause))))?
+}
+
+/// Transactions that share a commit.
+struct Together<'f> {
+    all: Arc<[Arc<RoutedTransaction>]>,
+    watched: Vec<WatchedKey>,
+    footprint: Option<&'f Footprint>,
+    on_thread: bool,
+    within: Duration,
+    has_conflicted: bool,
+    first_rejection: Option<Instant>,
+}
+
+impl Retried for Together<'_> {
+    type Output = Result<Vec<Vec<Answer>>, Blamed<Option<Answer>>>;
+
+    async fn attempt(&mut self, turn: Turn) -> Result<Self::Output, Rejection> {
+        let ended = self.run(turn).await;
+        let stop = ended.as_ref().err().map(Rejection::stop);
+        self.has_conflicted |= matches!(stop, Some(Stop::Again(Again::Conflict(_))));
         // The wait for locks may outlast the memory of a conflict, so the last attempt renews it.
-        footprint.filter(|_| has_conflicted).inspect(|keys| batches.record_conflict(keys));
-        let cause = match attempted {
-            Ok(answers) => return Ok(answers),
-            Err((culprit, Interruption::Refused(answer))) => return Err((culprit, Some(answer))),
-            Err((_, Interruption::Failed(cause))) => cause,
-            Err((culprit, Interruption::TooLarge)) => return Err((culprit, None)),
-            Err((_, Interruption::NeedsThread)) => {
-                on_thread = true;
-                continue;
-            }
-        };
-        let since = *first_failure.get_or_insert_with(Instant::now);
-        // After an unknown outcome, nothing may run again.
-        if matches!(cause, TableError::Conflict | TableError::Transforming(_))
-            && since.elapsed() > RETRY_FORWARDED_FOR
-            && all.iter().any(|transaction| transaction.tracked.is_some())
-        {
-            return Err((None, None));
+        if let Some(keys) = self.footprint.filter(|_| self.has_conflicted) {
+            self.all[0].caller.host.batches.record_conflict(keys);
         }
-        contention
-            .await_retry(catalog, cause, since)
-            .await
-            .map_err(|cause| (None, Some(Answer::refused(&cause))))?;
+        let is_forwarded = self.all.iter().any(|transaction| transaction.tracked.is_some());
+        if is_forwarded
+            && matches!(stop, Some(Stop::Again(_)))
+            && self.first_rejection.get_or_insert_with(Instant::now).elapsed() > RETRY_FORWARDED_FOR
+        {
+            return Ok(Err((None, None)));
+        }
+        ended
     }
 }
 
-async fn attempt(
-    all: &Arc<[Arc<RoutedTransaction>]>,
-    watched: &[WatchedKey],
-    contention: &mut Contention,
-    (on_thread, within): (bool, Duration),
-) -> Result<Vec<Vec<Answer>>, Blamed<Interruption>> {
-    let (host, failed) = (&all[0].caller.host, |cause: TableError| (None, cause.into()));
-    let begun = CrossGroupAttempt::begin(host.catalog.clone(), contention).await.map_err(failed)?;
-    let mut rows = CrossGroupRows::new(begun, on_thread);
-    let (mut rows, result) = match prefetch(all, &mut rows, watched).await {
-        Err(cause) => (rows, Err((None, cause))),
-        Ok(()) if rows.may_block => {
-            let all = all.clone();
-            let running = mnemon_platform::spawn_blocking(move || execute(&all, rows, within));
-            running.await.map_err(|stopped| failed(TableError::Aborted(stopped.to_string())))?
+impl Together<'_> {
+    async fn run(&mut self, turn: Turn) -> Result<<Self as Retried>::Output, Rejection> {
+        let host = self.all[0].caller.host.clone();
+        let (mut commit, mut executed) = self.execute(turn).await?;
+        if matches!(executed, Err((_, Interruption::NeedsThread))) {
+            self.on_thread = true;
+            (commit, executed) = self.execute(commit.attempt.into_turn()).await?;
         }
-        Ok(()) => execute(all, rows, within),
-    };
-    let committed = async {
-        let mut executed = result?;
-        forwarding::add_receipts(all, &mut executed, &mut rows.attempt)?;
+        let concluded = executed.and_then(|mut executed| {
+            forwarding::add_receipts(&self.all, &mut executed, &commit.attempt)
+                .map(|receipts| (executed, receipts))
+        });
+        let (executed, receipts) = match concluded {
+            Ok(concluded) => concluded,
+            Err((_, Interruption::Stopped(stop))) => return Err(commit.attempt.reject(stop)),
+            Err((culprit, Interruption::Refused(answer))) => return Ok(Err((culprit, Some(answer)))),
+            Err((culprit, Interruption::TooLarge | Interruption::NeedsThread)) => {
+                return Ok(Err((culprit, None)));
+            }
+        };
+        commit.attempt.commit(&host.catalog, receipts).await?;
         let (answers, messages): (_, Vec<Messages>) = executed.into_iter().unzip();
-        rows.attempt.commit(watched, contention).await.map_err(failed)?;
-        messages.into_iter().for_each(|messages| messages.publish(host));
-        Ok(answers)
-    };
-    let committed = committed.await;
-    committed.inspect_err(|_| rows.attempt.abandon(contention))
+        messages.into_iter().for_each(|messages| messages.publish(&host));
+        Ok(Ok(answers))
+    }
+
+    /// Runs all commands once.
+    async fn execute(&self, turn: Turn) -> Result<(Box<PendingCommit>, AllExecuted), Rejection> {
+        let (all, within) = (self.all.clone(), self.within);
+        let attempt =
+            Attempt::across_groups(all[0].caller.host.catalog.clone(), turn).map_err(Rejection::failed)?;
+        let mut commit = Box::new(PendingCommit::new(attempt));
+        if let Err(cause) = prefetch(&all, &mut commit, &self.watched).await {
+            return Ok((commit, Err((None, cause))));
+        }
+        commit.may_block = self.on_thread || commit.attempt.groups_mut().has_large_rows();
+        if !commit.may_block {
+            return Ok(execute(&all, *commit, within));
+        }
+        let running = mnemon_platform::spawn_blocking(move || execute(&all, *commit, within));
+        running.await.map_err(|stopped| Rejection::failed(TableError::Aborted(stopped.to_string())))
+    }
 }
 
 /// Checks the watched keys, and fetches the rows that the commands name.
 async fn prefetch(
     all: &[Arc<RoutedTransaction>],
-    rows: &mut CrossGroupRows,
+    commit: &mut PendingCommit,
     watched: &[WatchedKey],
 ) -> Result<(), Interruption> {
-    match rows.attempt.check_watched(watched).await {
-        Err(TableError::Conflict) => return Err(Interruption::Refused(Reply::NullArray.into())),
+    match commit.attempt.groups_mut().watch(watched).await {
+        Err(Stop::Again(Again::Conflict(_))) => return Err(Interruption::Refused(Reply::NullArray.into())),
         checked => checked?,
     }
     let mut wanted = Vec::new();
     for transaction in all {
-        wanted.extend(transaction.wanted_rows(rows).await?);
+        wanted.extend(transaction.wanted_rows(commit).await?);
     }
-    rows.attempt.fetch(wanted).await?;
-    rows.may_block |= rows.attempt.has_large_rows();
-    Ok(())
+    Ok(commit.attempt.fetch(wanted).await?)
 }
 
 fn execute(
     all: &[Arc<RoutedTransaction>],
-    mut rows: Box<CrossGroupRows>,
+    mut commit: PendingCommit,
     within: Duration,
-) -> (Box<CrossGroupRows>, Result<Vec<Executed>, Blamed<Interruption>>) {
+) -> (Box<PendingCommit>, AllExecuted) {
     let mut executed = Vec::with_capacity(all.len());
     for (index, transaction) in all.iter().enumerate() {
         let result;
-        (rows, result) = transaction.execute(rows, within);
+        (commit, result) = transaction.execute(commit, within);
         match result {
             Ok(result) => executed.push(result),
-            Err(cause) => return (rows, Err((Some(index), cause))),
+            Err(cause) => return (Box::new(commit), Err((Some(index), cause))),
         }
     }
-    (rows, Ok(executed))
+    (Box::new(commit), Ok(executed))
 }
 
 impl RoutedTransaction {
@@ -252,13 +271,13 @@ impl RoutedTransaction {
         self.check_watched_databases()?;
         let replies = commit_together([self].into(), None, MAX_RUN_TIME).await;
         let mut replies = replies.map_err(|(_, refusal)| {
-            refusal.unwrap_or_else(|| refused(ScriptError::Stopped(Stop::TimedOut)))
+            refusal.unwrap_or_else(|| refused(ScriptError::Stopped(mnemon_script::Stop::TimedOut)))
         })?;
         Ok(replies.swap_remove(0))
     }
 
     /// Adds the tables that the commands name to an attempt, and returns the rows that they name.
-    async fn wanted_rows(&self, rows: &mut CrossGroupRows) -> Result<WantedRows, Interruption> {
+    async fn wanted_rows(&self, commit: &mut PendingCommit) -> Result<Vec<WantedRow>, Interruption> {
         let (host, mut tables, mut wanted) = (&self.caller.host, BTreeSet::new(), Vec::new());
         for (command, args, database) in &self.commands {
             if command.family == Family::Table {
@@ -267,14 +286,19 @@ impl RoutedTransaction {
         }
         tables.retain(|name| database_number(name).is_none());
         for name in tables {
-            rows.attempt.add_table(&host.catalog.open(&name).await?)?;
+            let table = match host.catalog.open(&name).await {
+                Err(TableError::Loading { table, .. }) => return Err(Again::Relocated(table).into()),
+                opened => opened?,
+            };
+            commit.attempt.groups_mut().add_table(&table)?;
         }
         for commands in self.commands.chunk_by(|one, next| one.2 == next.2) {
             let database = host.catalog.directory().cross_group_database(commands[0].2);
             let context = Context { is_cross_group: true, ..Context::new(host, &database) };
             for (command, args, _) in commands {
                 wanted.extend(
-                    rows.rows_of(&context, command, args.as_args())?
+                    commit
+                        .rows_of(&context, command, args.as_args())?
                         .ok_or(Interruption::Refused(WHOLE_TABLE))?,
                 );
             }
@@ -284,11 +308,11 @@ impl RoutedTransaction {
 
     fn execute(
         &self,
-        rows: Box<CrossGroupRows>,
+        commit: PendingCommit,
         within: Duration,
-    ) -> (Box<CrossGroupRows>, Result<Executed, Interruption>) {
+    ) -> (PendingCommit, Result<Executed, Interruption>) {
         let base = self.caller.cross_group_context();
-        let mut workspace = Workspace::new(&self.caller.host, &base, 0).with_rows(rows);
+        let mut workspace = Workspace::new(&self.caller.host, &base, commit);
         let answers = self.commands.iter().map(|(command, args, database)| {
             workspace.return_to(*database);
             match command.run {
@@ -296,13 +320,15 @@ impl RoutedTransaction {
                 _ => Ok(workspace.run_allowed(command, args.as_args())),
             }
         });
-        let (answers, mut rows) = (answers.collect::<Replies>(), workspace.take_rows());
+        let (answers, messages) = (answers.collect::<Replies>(), workspace.take_messages());
         let too_slow = workspace.is_too_slow.then_some(Interruption::TooLarge);
-        let result =
-            rows.interruption.take().or(too_slow).map_or(answers.map_err(Interruption::Refused), Err);
-        (rows, result.map(|answers| (answers, workspace.take_messages())))
+        let mut commit = workspace.into_commit();
+        let interruption = commit.interruption.take().map(|cause| *cause).or(too_slow);
+        let result = interruption.map_or(answers.map_err(Interruption::Refused), Err);
+        (commit, result.map(|answers| (answers, messages)))
     }
 }
 
 /// The replies of the commands, and the messages to publish after the commit.
 type Executed = (Vec<Answer>, Messages);
+type AllExecuted = Result<Vec<Executed>, Blamed<Interruption>>;

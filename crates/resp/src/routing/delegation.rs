@@ -4,9 +4,9 @@
 //! The receiver repeats the transaction's earlier writes to the command's keys, runs the command, and returns its
 //! writes without committing them.
 
-use mnemon_table::TableError;
-use mnemon_table::cross_group::{Contention, CrossGroupAttempt, Effects, Extent};
+use mnemon_table::cross_group::{Extent, WantedRow};
 use mnemon_table::router::Destination;
+use mnemon_table::{Attempt, Effects, TableError, Turn};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -16,7 +16,8 @@ use crate::answer::Answer;
 use crate::command::{Command, Context, START_IDS, Splitting, find};
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, Reply};
-use crate::script::cross_group_rows::{CrossGroupRows, Interruption, WHOLE_TABLE, WantedRows};
+use crate::script::fetching::{Interruption, WHOLE_TABLE};
+use crate::script::pending_commit::PendingCommit;
 use crate::script::workspace::Workspace;
 
 /// The internal command `DELEGATED effects command [argument ...]`. It replies with an encoded [`Delegated`], or
@@ -38,7 +39,7 @@ pub(crate) enum Delegation {
     Done(Answer),
 }
 
-impl CrossGroupRows {
+impl PendingCommit {
     /// Fetches a command's rows, or runs it on the node of the largest.
     pub(crate) fn delegate_if_large(
         &mut self,
@@ -69,10 +70,10 @@ impl CrossGroupRows {
 }
 
 async fn delegate(
-    attempt: &mut CrossGroupAttempt,
+    attempt: &mut Attempt<'static>,
     caller: &Caller,
     to: Destination,
-    rows: &WantedRows,
+    rows: &[WantedRow],
     args: Args<'_>,
 ) -> Result<Answer, Interruption> {
     let effects = postcard::to_stdvec(&attempt.effects(rows, 0)?).map_err(malformed)?;
@@ -103,23 +104,23 @@ async fn run(caller: &Caller, request: Args<'_>) -> Result<Vec<u8>, TableError> 
     let (host, base, args) = (&caller.host, caller.cross_group_context(), request.skip(2));
     let command = if args.name() == START_IDS.name.as_bytes() { Some(&START_IDS) } else { find(args.name()) };
     let command = command.ok_or_else(|| malformed("unknown command"))?;
-    let mut rows = CrossGroupRows::new(
-        CrossGroupAttempt::begin(host.catalog.clone(), &Contention::default()).await?,
-        false,
-    );
-    let wanted =
-        rows.rows_of(&Context { is_cross_group: true, ..Context::new(host, &base.database) }, command, args)?;
+    let mut commit = PendingCommit::new(Attempt::across_groups(host.catalog.clone(), Turn::default())?);
+    let wanted = commit.rows_of(
+        &Context { is_cross_group: true, ..Context::new(host, &base.database) },
+        command,
+        args,
+    )?;
     let wanted =
         Vec::from_iter(wanted.into_iter().flatten().map(|(table, key, _)| (table, key, Extent::Whole)));
-    rows.attempt.fetch(wanted.clone()).await?;
-    rows.attempt.merge(&postcard::from_bytes(request.get(1).unwrap_or_default()).map_err(malformed)?)?;
-    let (earlier, mut workspace) = (rows.attempt.writes(), Workspace::new(host, &base, 0).with_rows(rows));
+    commit.attempt.fetch(wanted.clone()).await?;
+    commit.attempt.merge(&postcard::from_bytes(request.get(1).unwrap_or_default()).map_err(malformed)?)?;
+    let (earlier, mut workspace) = (commit.attempt.ops().len(), Workspace::new(host, &base, commit));
     let reply = workspace.run_allowed(command, args).to_bytes(caller.version).into();
-    let mut rows = workspace.take_rows();
-    if rows.interruption.is_some() {
+    let commit = workspace.into_commit();
+    if commit.interruption.is_some() {
         return Err(TableError::Conflict);
     }
-    postcard::to_stdvec(&Delegated { reply, effects: rows.attempt.effects(&wanted, earlier)? })
+    postcard::to_stdvec(&Delegated { reply, effects: commit.attempt.effects(&wanted, earlier)? })
         .map_err(malformed)
 }
 

@@ -12,12 +12,13 @@ use crate::command::{Command, Context, Plan, Request, Run, find};
 use crate::error_reply;
 use crate::long_work::aside;
 use crate::protocol::{Args, ArgsBuf};
-use crate::script::cross_group_rows::{CrossGroupRows, Interruption};
+use crate::script::fetching::Interruption;
+use crate::script::pending_commit::PendingCommit;
 
 /// The internal command `KEY_QUERY writes command [argument ...]`, for `KEYS`, `SCAN` and `RANDOMKEY`.
 pub(super) const KEY_QUERY: &[u8] = b"transaction|key-query";
 
-impl CrossGroupRows {
+impl PendingCommit {
     pub(crate) fn query(
         &mut self,
         caller: &Caller,
@@ -27,7 +28,7 @@ impl CrossGroupRows {
     ) -> Answer {
         let request = request.within(&caller.host.bounds());
         let answer = self.wait(async |attempt| {
-            let table = attempt.use_whole(request.table()).await?;
+            let table = attempt.groups_mut().use_whole(request.table()).await?;
             if let Some(search) = request.as_search() {
                 return match attempt.search(table, search.clone()).await {
                     Err(cause) if cause.is_retryable() => Err(cause.into()),

@@ -23,7 +23,7 @@ use crate::command::{Command, Family, Splitting, search_of};
 use crate::failure::is_cross_group;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};
-use crate::script::cross_group_rows::WHOLE_TABLE;
+use crate::script::fetching::WHOLE_TABLE;
 use crate::session::TrackedCall;
 
 const CROSS_SLOT: Answer = Answer::error(

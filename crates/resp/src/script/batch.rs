@@ -6,24 +6,23 @@
 //! without any effect and continues alone, and the others run again.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_platform::since_boot;
-use mnemon_store::{Applied, CommitResult};
 use mnemon_table::router::Outcome;
-use mnemon_table::{Contender, TableError};
+use mnemon_table::{Committing, Rejection, Retried, TableError, Turn, retry};
 use parking_lot::Mutex;
 
 use super::pending_commit::PendingCommit;
-use super::run::{ATTEMPTS, Attempt, MAX_INLINE_RUN_TIME, MAX_RUN_TIME, Run};
+use super::run::{MAX_INLINE_RUN_TIME, Run, Tried};
 use super::workspace::{Messages, Workspace};
 use crate::answer::Answer;
 use crate::host::Host;
 use crate::lanes::{Footprint, Lane, Lanes, Place, Queued};
 use crate::protocol::ArgsBuf;
-use crate::session::{PendingReply, too_many_conflicts};
+use crate::session::PendingReply;
 
 /// The most scripts in one commit.
 const SCRIPTS_MAX: usize = 128;
@@ -87,109 +86,128 @@ impl Run<'_> {
 }
 
 async fn drive(host: Arc<Host>, mut lane: Lane<Job>) {
-    // An older replica would keep only the first receipt of a commit.
-    while let Some(mut jobs) = lane.next_batch(if host.catalog.has_batches() { SCRIPTS_MAX } else { 1 }) {
+    while let Some(mut jobs) = lane.next_batch(SCRIPTS_MAX) {
         while !jobs.is_empty() {
-            let contender = Contender::new(host.catalog.clone(), MAX_RUN_TIME);
-            match (Batch { jobs, postponed: Vec::new(), contender }).commit(&host).await {
-                Continue(postponed) => jobs = postponed,
-                Break(failed) => {
-                    return failed.into_iter().chain(lane.dissolve()).for_each(|queued| leave(queued, None));
+            let is_inline = matches!(&jobs[..], [only] if !only.job.run.is_long());
+            let mut batch = Batch { jobs, postponed: Vec::new(), is_inline };
+            let committed = retry(&host.catalog, Turn::default(), &mut batch).await;
+            if let Err(cause) = committed {
+                // One job may have caused the rejection, so each is retried separately.
+                let is_shared = batch.jobs.len() == 1
+                    || Outcome::of(&cause) == Outcome::Unknown
+                    || matches!(cause, TableError::Aborted(_));
+                for queued in batch.jobs {
+                    leave(queued, if is_shared { Tried::failed(cause.clone()) } else { Tried::TooLong });
                 }
+                return batch
+                    .postponed
+                    .into_iter()
+                    .chain(lane.dissolve())
+                    .for_each(|queued| leave(queued, Tried::TooLong));
             }
+            jobs = batch.postponed;
         }
     }
 }
 
+#[derive(Default)]
 struct Batch {
+    /// The jobs that have no reply yet.
     jobs: Vec<Queued<Job>>,
     /// The jobs that did not fit.
     postponed: Vec<Queued<Job>>,
-    contender: Contender,
+    /// Whether it runs on an I/O thread.
+    is_inline: bool,
 }
 
 enum Executed {
     /// The commit, with the reply and the messages of each job.
-    Submitted(CommitResult<Result<Applied, TableError>>, Vec<(Answer, Messages)>),
+    Submitted(Committing, Vec<(Answer, Messages)>),
     /// The job at this position cannot be part of the commit.
-    Interrupted(usize, Attempt),
+    Interrupted(usize, Tried, Turn),
+}
+
+impl Retried for &mut Batch {
+    type Output = ();
+
+    async fn attempt(&mut self, mut turn: Turn) -> Result<(), Rejection> {
+        let (commit, replies) = loop {
+            if self.jobs.is_empty() {
+                return Ok(());
+            }
+            turn = match self.execute_on_fitting_thread(turn).await? {
+                Executed::Submitted(commit, replies) => break (commit, replies),
+                Executed::Interrupted(_, Tried::TooLong, turn) if std::mem::take(&mut self.is_inline) => turn,
+                Executed::Interrupted(index, tried, turn) => {
+                    leave(self.jobs.remove(index), tried);
+                    turn
+                }
+            };
+        };
+        let host = Arc::clone(&self.jobs[0].job.run.host);
+        if let Err(rejection) = commit.await {
+            if rejection.is_conflict() {
+                self.jobs.iter().for_each(|queued| host.batches.record_conflict(&queued.footprint));
+            }
+            return Err(Rejection::failed(rejection.unless_conflict()?));
+        }
+        for (queued, (answer, messages)) in self.jobs.drain(..).zip(replies) {
+            messages.publish(&host);
+            drop(queued.reply.send(answer));
+        }
+        Ok(())
+    }
 }
 
 impl Batch {
-    /// Returns the jobs that have no reply yet. After a failure, they must run alone.
-    async fn commit(mut self, host: &Host) -> ControlFlow<Vec<Queued<Job>>, Vec<Queued<Job>>> {
-        let mut is_inline = matches!(&self.jobs[..], [only] if !only.job.run.is_long());
-        for _ in 0..ATTEMPTS {
-            if self.jobs.is_empty() {
-                return Continue(self.postponed);
-            }
-            let executed = if is_inline {
-                self.execute(MAX_INLINE_RUN_TIME)
-            } else {
-                let running = mnemon_platform::spawn_blocking(move || (self.execute(RUN_TIME_MAX), self));
-                let Ok((executed, batch)) = running.await else { return Break(Vec::new()) };
-                self = batch;
-                executed
-            };
-            match executed {
-                Executed::Interrupted(_, Attempt::TooLong) if is_inline => is_inline = false,
-                Executed::Interrupted(index, attempt) => leave(self.jobs.remove(index), Some(attempt)),
-                Executed::Submitted(commit, replies) => match commit.await {
-                    Err(TableError::Conflict) => {
-                        self.jobs.iter().for_each(|queued| host.batches.record_conflict(&queued.footprint));
-                        self.contender.conflicted().await;
-                    }
-                    Ok(_) => {
-                        for (queued, (answer, messages)) in self.jobs.into_iter().zip(replies) {
-                            messages.publish(host);
-                            drop(queued.reply.send(answer));
-                        }
-                        return Continue(self.postponed);
-                    }
-                    Err(cause) => {
-                        // One job may have caused the rejection, so each is retried separately.
-                        let is_shared = self.jobs.len() == 1 || Outcome::of(&cause) == Outcome::Unknown;
-                        for queued in self.jobs {
-                            leave(queued, is_shared.then(|| Attempt::failed(cause.clone())));
-                        }
-                        return Break(self.postponed);
-                    }
-                },
-            }
+    async fn execute_on_fitting_thread(&mut self, turn: Turn) -> Result<Executed, Rejection> {
+        if self.is_inline {
+            return Ok(self.execute(turn, MAX_INLINE_RUN_TIME));
         }
-        self.jobs.into_iter().for_each(|queued| drop(queued.reply.send(too_many_conflicts())));
-        Break(self.postponed)
+        let mut batch = std::mem::take(self);
+        let running = mnemon_platform::spawn_blocking(move || (batch.execute(turn, RUN_TIME_MAX), batch));
+        let executed;
+        (executed, *self) =
+            running.await.map_err(|stopped| Rejection::failed(TableError::Aborted(stopped.to_string())))?;
+        Ok(executed)
     }
 
     /// Runs the jobs once, each for at most `within`.
-    fn execute(&mut self, within: Duration) -> Executed {
+    fn execute(&mut self, turn: Turn, within: Duration) -> Executed {
         let first = &self.jobs[0].job.run;
         let (database, catalog) = (&first.base.database, first.host.catalog.clone());
-        let (mut commit, began) = (PendingCommit::new(database, database.now_ms()), since_boot());
+        let (mut commit, began) =
+            (PendingCommit::on_replica(turn, database, database.now_ms()), since_boot());
         let (mut replies, mut receipts, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (index, Queued { job: Job { run, request, .. }, .. }) in self.jobs.iter().enumerate() {
-            let mut workspace = Workspace::continuing(&run.host, &run.base, commit);
-            let answer = match run.execute(request.as_args(), &mut workspace, within) {
-                Continue(answer) => answer,
-                Break(attempt) => return Executed::Interrupted(index, attempt),
+            let mut workspace = Workspace::new(&run.host, &run.base, commit);
+            let ended = match run.execute(request.as_args(), &mut workspace, within) {
+                Continue(answer) => workspace
+                    .conclude(|| answer.clone())
+                    .map(|receipt| (answer, receipt))
+                    .map_err(Tried::failed),
+                Break(tried) => Err(tried),
             };
-            match workspace.conclude(|| answer.clone()) {
-                Ok(receipt) => receipts.extend(receipt),
-                Err(cause) => return Executed::Interrupted(index, Attempt::failed(cause)),
-            }
             bytes += workspace.written_bytes();
-            replies.push((answer, workspace.take_messages()));
+            let messages = workspace.take_messages();
             commit = workspace.into_commit();
+            match ended {
+                Ok((answer, receipt)) => {
+                    receipts.extend(receipt);
+                    replies.push((answer, messages));
+                }
+                Err(tried) => return Executed::Interrupted(index, tried, commit.attempt.into_turn()),
+            }
             if bytes > BYTES_MAX || since_boot().saturating_sub(began) > RUN_TIME_MAX {
                 break;
             }
         }
         self.postponed.splice(..0, self.jobs.drain(replies.len()..));
-        Executed::Submitted(commit.submit(&catalog, Some(&mut self.contender), receipts), replies)
+        Executed::Submitted(commit.attempt.commit(&catalog, receipts).applied(), replies)
     }
 }
 
 /// Lets a job continue alone, after the given attempt.
-fn leave(Queued { job, reply, .. }: Queued<Job>, attempt: Option<Attempt>) {
-    tokio::spawn(async move { drop(reply.send(job.run.finish(job.request, attempt).await)) });
+fn leave(Queued { job, reply, .. }: Queued<Job>, tried: Tried) {
+    tokio::spawn(async move { drop(reply.send(job.run.finish(job.request, tried).await)) });
 }

@@ -1,115 +1,66 @@
-//! Collects the reads and writes of a script into one commit. Each command runs on an overlay of uncommitted
-//! writes, so its reply is known immediately.
+//! Runs the plans of a workspace's commands on one attempt, so that each reply is known immediately.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_store::{
-    Applied, Check, CommitResult, Expiry, Kind, Op, OpError, Outcome, Overlay, Row, TableId, TableOp, When,
-};
-use mnemon_table::{Catalog, Contender, Table, TableError};
-use smallvec::SmallVec;
+use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
+use mnemon_table::cross_group::Extent;
+use mnemon_table::{Attempt, Catalog, Table, TableError, Turn};
 
-use super::cross_group_rows::CrossGroupRows;
+use super::fetching::Interruption;
 use super::workspace::NOT_ALLOWED;
 use crate::answer::Answer;
 use crate::command::{Decision, FinishMany, Plan, TableKey, Target};
 use crate::error_reply;
 use crate::protocol::Args;
-use crate::session::origin;
 
 const CROSS_PARTITION: Answer = Answer::error(
     "CROSSSLOT the script or SORT command used keys in different partitions; put the same hash tag, such as \
      {tag}, in each key name",
 );
 
-/// The rows that a script has read and the operations that it has yet to commit.
-pub(super) struct PendingCommit {
-    overlay: Overlay,
-    ops: Vec<TableOp<'static>>,
-    /// The commit clock of each database's last `SWAPDB`, recorded before any of its rows were read.
-    swapped: SmallVec<[(TableId, u64); 1]>,
-    /// The group of the database in use, and its time when the script began to use it.
-    time: (Option<u32>, u64),
-    /// Whether rows may come from a replica that has not caught up.
-    may_be_stale: bool,
+/// The attempt of a workspace, with the reasons for which it must not commit.
+pub(crate) struct PendingCommit {
+    pub(crate) attempt: Attempt<'static>,
     /// A table whose rows a command needed, but that are outside the script's partition or node.
     pub(super) out_of_reach: Option<String>,
     /// Set if a command could not run, in which case the writes of the others must not be committed.
     pub(super) unavailable: Option<Box<TableError>>,
-    /// Replaces the overlay in a transaction over several partitions or groups.
-    pub(super) cross_group: Option<Box<CrossGroupRows>>,
+    /// Ends an attempt across groups.
+    pub(crate) interruption: Option<Box<Interruption>>,
+    /// Whether this thread may wait for rows from other nodes.
+    pub(crate) may_block: bool,
 }
 
 impl PendingCommit {
-    pub(super) fn new(database: &Table, now_ms: u64) -> Self {
-        Self {
-            overlay: Overlay::default(),
-            ops: Vec::new(),
-            swapped: SmallVec::new(),
-            time: (database.id().slot(), now_ms),
-            may_be_stale: false,
-            out_of_reach: None,
-            unavailable: None,
-            cross_group: None,
-        }
+    pub(crate) fn new(attempt: Attempt<'static>) -> Self {
+        Self { attempt, out_of_reach: None, unavailable: None, interruption: None, may_block: false }
     }
 
-    /// The time by which a database's keys expire. After `SELECT`, it may be that of another group.
-    fn now_ms(&mut self, database: &Table) -> u64 {
-        let group = database.id().slot();
-        if group != self.time.0 {
-            self.time = (group, database.now_ms());
-        }
-        self.time.1
+    /// Starts an attempt on this node's replica of a database, whose time is `now_ms`.
+    #[inline]
+    pub(crate) fn on_replica(turn: Turn, database: &Table, now_ms: u64) -> Self {
+        let mut commit = Self::new(Attempt::new(turn));
+        commit.attempt.set_time(database, now_ms);
+        commit
     }
 
-    /// Makes the commit validate even a single read. Needed for rows from a replica that may be stale.
-    pub(super) fn validate_every_read(&mut self) {
-        self.may_be_stale = true;
+    pub(crate) fn is_across_groups(&self) -> bool {
+        self.attempt.groups().is_some()
     }
 
-    pub(super) fn writes(&self) -> usize {
-        self.ops.len()
-    }
-
-    /// Commits if all rows that were read are unchanged and the checks in `further` pass.
-    pub(super) fn submit(
-        &mut self,
-        catalog: &Catalog,
-        contender: Option<&mut Contender>,
-        further: Vec<Check<'_>>,
-    ) -> CommitResult<Result<Applied, TableError>> {
-        // A single read is consistent without validation.
-        let unchecked = usize::from(!self.may_be_stale);
-        if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() <= unchecked {
-            return CommitResult::Ready(Ok(Applied::default()));
+    /// The reply to a command whose rows cannot be used.
+    #[cold]
+    fn refuse(&mut self, cause: TableError) -> Answer {
+        if self.is_across_groups() {
+            return self.interrupt(cause);
         }
-        self.overlay.release_rows();
-        let swapped = self.swapped.iter().map(|&(table, clock)| Check::Swapped { table, clock });
-        let checks = self.overlay.checks().chain(swapped).chain(further).collect();
-        let ops = std::mem::take(&mut self.ops);
-        match contender {
-            Some(contender) => contender.submit(checks, ops).applied(),
-            None => catalog.submit(checks, ops).applied(),
+        let refusal = Answer::refused(&cause);
+        if matches!(cause, TableError::OutOfMemory(_)) {
+            // The earlier operations of the same command must not be committed.
+            self.unavailable = Some(Box::new(cause));
         }
-    }
-
-    /// The row at a key, from the overlay if present and otherwise from `origin`.
-    fn load(&mut self, origin: &Table, key: &[u8]) -> Result<Option<&Row>, Answer> {
-        let table = origin.id();
-        if self.overlay.row(table, key).is_none() {
-            let origin = origin.local().map_err(|error| error_reply::from_table_error(&error))?;
-            if self.swapped.iter().all(|(known, _)| *known != table) {
-                self.swapped.push((table, origin.swapped()));
-            }
-            // The log delays the validation until a prepared transaction is resolved.
-            self.may_be_stale |= origin.is_locked_by_writer(Some(key));
-
-            let row = origin.row(key).map_err(|error| error_reply::from_table_error(&error))?;
-            self.overlay.load(table, key, row);
-        }
-        Ok(self.overlay.row(table, key).flatten())
+        refusal
     }
 }
 
@@ -159,11 +110,11 @@ impl Executor<'_> {
                 }
             }
             Plan::Query(request) => {
-                let origin = origin(self.catalog, &self.commit.overlay, request.table());
+                let origin = self.commit.attempt.origin(self.catalog, request.table());
                 if let Err(error) = origin.check_open() {
                     return error_reply::from_table_error(&error);
                 }
-                request.answer_keys(origin, &self.commit.overlay).unwrap_or(NOT_ALLOWED)
+                request.answer_keys(origin, self.commit.attempt.overlay()).unwrap_or(NOT_ALLOWED)
             }
         }
     }
@@ -195,9 +146,9 @@ impl Executor<'_> {
         }
         let mut outcomes = Vec::with_capacity(ops.len());
         for TableOp { table, op } in ops {
-            let of = match &self.commit.cross_group {
+            let of = match self.commit.attempt.groups() {
                 _ if table == home.id() => Some(Cow::Borrowed(home)),
-                Some(rows) => rows.attempt.table(table).cloned().map(Cow::Owned),
+                Some(groups) => groups.table(table).cloned().map(Cow::Owned),
                 None => self.catalog.database_of(table).map(Cow::Borrowed),
             };
             let Some(of) = of else { return NOT_ALLOWED };
@@ -229,12 +180,9 @@ impl Executor<'_> {
 
     /// The row at a key, including the effects of the commands so far.
     pub(super) fn row(&mut self, table: &Arc<Table>, key: &[u8]) -> Result<Option<Row>, Answer> {
-        if let Some(rows) = &mut self.commit.cross_group {
-            return rows.row(table, key);
-        }
         self.check_partition(key)?;
-        let origin = origin(self.catalog, &self.commit.overlay, table);
-        Ok(self.commit.load(origin, key)?.cloned())
+        self.commit.fetch_row(table, key, Extent::Whole)?;
+        self.commit.attempt.row(self.catalog, table, key).map_err(|cause| self.commit.refuse(cause))
     }
 
     pub(super) fn apply(
@@ -242,62 +190,14 @@ impl Executor<'_> {
         table: &Arc<Table>,
         op: Op<'_>,
     ) -> Result<Result<Outcome, OpError>, Answer> {
-        if let Some(rows) = &mut self.commit.cross_group {
-            return rows.apply(table, op);
-        }
-        // Read the ID first. If the rows move after this, the commit names the old ones and is rejected.
-        let target = table.id();
-        let origin = origin(self.catalog, &self.commit.overlay, table);
-        let id = origin.id();
-        origin.check_open().map_err(|error| error_reply::from_table_error(&error))?;
-        let size = |overlay| {
-            origin
-                .local()
-                .and_then(|rows| rows.size_with(overlay))
-                .map_err(|error| error_reply::from_table_error(&error))
-        };
-        let _reservation;
-        let outcome = match &op {
-            Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
-            Op::Count => Ok(Outcome::Int(size(&self.commit.overlay)?)),
-            Op::Clear => {
-                let count = size(&self.commit.overlay)?;
-                self.commit.overlay.clear(id);
-                Ok(Outcome::Int(count))
-            }
-            Op::Swap { with } => {
-                self.commit.overlay.swap(table.id(), *with);
-                Ok(Outcome::Changed(true))
-            }
-            _ => {
-                let key = op.key().ok_or(NOT_ALLOWED)?;
+        match op.key() {
+            Some(key) => {
                 self.check_partition(key)?;
-                let row = if replaces(&op) { None } else { self.commit.load(origin, key)? };
-                _reservation = table.memory_budget().reserve_in_overlay(&op, row).map_err(|cause| {
-                    let cause = TableError::from(cause);
-                    let refusal = Answer::refused(&cause);
-                    // The earlier operations of the same command must not be committed.
-                    self.commit.unavailable = Some(Box::new(cause));
-                    refusal
-                })?;
-                let now_ms = self.commit.now_ms(table);
-                self.commit.overlay.apply(id, Kind::Set, &op, now_ms)
+                self.commit.fetch_row(table, key, Extent::of_write(table, &op))?;
             }
-        };
-        if outcome.is_ok() && !op.is_read() {
-            self.commit.ops.push(TableOp { table: target, op: op.into_owned() });
+            None if self.commit.is_across_groups() => return self.commit.apply_to_whole(table, &op).map(Ok),
+            None => {}
         }
-        Ok(outcome)
-    }
-}
-
-/// Whether an operation is a blind write, independent of the existing row.
-pub(super) fn replaces(op: &Op<'_>) -> bool {
-    match op {
-        Op::Put { when, over_bytes_only, expiry, .. } => {
-            *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep
-        }
-        Op::PutCollection { expiry, .. } => *expiry != Expiry::Keep,
-        _ => false,
+        self.commit.attempt.apply(self.catalog, table, op).map_err(|cause| self.commit.refuse(cause))
     }
 }

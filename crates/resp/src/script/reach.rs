@@ -4,7 +4,7 @@
 
 use mnemon_table::{Catalog, TableError, database_number};
 
-use super::cross_group_rows::WHOLE_TABLE;
+use super::fetching::WHOLE_TABLE;
 use crate::answer::Answer;
 use crate::command::{Command, Run};
 use crate::protocol::Args;

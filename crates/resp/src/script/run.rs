@@ -7,31 +7,25 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_script::{ScriptError, Stop, Value};
-use mnemon_store::{Applied, CommitResult};
-use mnemon_table::{Contender, TableError};
+use mnemon_store::CommitResult;
+use mnemon_table::{Committing, Rejection, Retried, Stop as Stopped, TableError, Turn, retry};
 use smallvec::SmallVec;
 
+use super::pending_commit::PendingCommit;
 use super::workspace::{Messages, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
 use crate::command::script::ScriptCall;
 use crate::command::{Command, find, flag};
-use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::routing::{Routed, run_across_groups};
-use crate::session::{PendingReply, ScriptContext, too_many_conflicts};
+use crate::session::{PendingReply, ScriptContext};
 
 /// Maximum run time of a script.
 pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);
 /// Maximum run time on an I/O thread. A script that takes longer restarts on a blocking thread.
 pub(super) const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
-/// Maximum number of attempts on an I/O thread.
-const QUICK_ATTEMPTS: usize = 8;
-/// Maximum number of attempts by a read-only command to see a consistent state.
-const READER_ATTEMPTS: usize = 4;
-/// Maximum number of conflicting attempts before a script fails.
-pub(super) const ATTEMPTS: usize = 1_000;
 
 /// A script, or a built-in command such as `SORT`, that reads and writes in several steps.
 pub(crate) enum Work {
@@ -59,20 +53,20 @@ pub(crate) struct Run<'s> {
     pub(crate) work: Work,
 }
 
-/// The result of an attempt.
-pub(crate) enum Attempt {
+/// The result of running the work once.
+pub(crate) enum Tried {
     /// The reply is final and does not depend on a commit.
     Answered(Answer),
     /// The commit is in flight. Holds the reply and the messages to publish if it succeeds.
-    Submitted(CommitResult<Result<Applied, TableError>>, Answer, Messages),
-    /// The attempt is too slow for this thread.
+    Submitted(Committing, Answer, Messages),
+    /// The work is too slow for this thread.
     TooLong,
 }
 
-impl Attempt {
+impl Tried {
     /// An attempt whose commit was refused.
     pub(super) fn failed(cause: TableError) -> Self {
-        Self::Submitted(CommitResult::Ready(Err(cause)), Answer::NULL, Messages::default())
+        Self::Submitted(CommitResult::Ready(Err(Rejection::failed(cause))), Answer::NULL, Messages::default())
     }
 }
 
@@ -130,27 +124,20 @@ pub(crate) fn run_in(
 }
 
 impl Run<'_> {
-    /// Runs the script or command once. `lost` is the number of earlier attempts that conflicted. Without a
-    /// `contender`, the attempt runs on an I/O thread and has a short time limit.
-    fn attempt(
-        &self,
-        request: Args<'_>,
-        contender: Option<&mut Contender>,
-        lost: usize,
-        now_ms: u64,
-    ) -> Attempt {
-        let within = if contender.is_some() { MAX_RUN_TIME } else { MAX_INLINE_RUN_TIME };
-        let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
-        let answer = match self.execute(request, &mut workspace, within) {
-            Continue(answer) => answer,
-            Break(ended) => return ended,
-        };
-        if matches!(self.work, Work::Steps(_)) && lost >= READER_ATTEMPTS && !workspace.has_written() {
-            // The rows keep changing, so return the values as read, without validation.
-            return Attempt::Answered(answer);
+    /// Runs the script or command once, for at most `within`. Unless it has submitted a commit, it leaves the turn.
+    fn attempt(&self, request: Args<'_>, turn: &mut Turn, within: Duration, now_ms: u64) -> Tried {
+        let commit = PendingCommit::on_replica(std::mem::take(turn), &self.base.database, now_ms);
+        let mut workspace = Workspace::new(&self.host, &self.base, commit);
+        match self.execute(request, &mut workspace, within) {
+            Continue(answer) => {
+                let submitted = workspace.submit(Vec::new(), || answer.clone());
+                Tried::Submitted(submitted, answer, workspace.take_messages())
+            }
+            Break(ended) => {
+                *turn = workspace.into_commit().attempt.into_turn();
+                ended
+            }
         }
-        let submitted = workspace.submit(contender, Vec::new(), || answer.clone());
-        Attempt::Submitted(submitted, answer, workspace.take_messages())
     }
 
     /// Returns the reply that holds if the workspace commits. Otherwise the attempt has ended, and must not commit.
@@ -159,25 +146,25 @@ impl Run<'_> {
         request: Args<'_>,
         workspace: &mut Workspace<'_>,
         within: Duration,
-    ) -> ControlFlow<Attempt, Answer> {
+    ) -> ControlFlow<Tried, Answer> {
         workspace.must_be_quick = within < MAX_RUN_TIME;
         let result = match &self.work {
             Work::Script(call) => {
                 run_in(&self.host.scripts, call, request, within, workspace).map(reply::answer_of)
             }
             Work::Sequence => match workspace.run_script(request, within) {
-                Err(refusal) if !workspace.is_too_slow => return Break(Attempt::Answered(refusal)),
+                Err(refusal) if !workspace.is_too_slow => return Break(Tried::Answered(refusal)),
                 Ok(answer) | Err(answer) => Ok(answer),
             },
             Work::Steps(steps) => Ok(steps(workspace, request)),
         };
         match result {
-            _ if workspace.is_too_slow => Break(Attempt::TooLong),
+            _ if workspace.is_too_slow => Break(Tried::TooLong),
             Ok(answer) => Continue(answer),
             // As in Redis, writes made before the error are kept.
             Err(ScriptError::Raised(text)) => Continue(Answer::RawError(text)),
-            Err(ScriptError::Stopped(Stop::TimedOut)) if workspace.must_be_quick => Break(Attempt::TooLong),
-            Err(error) => Break(Attempt::Answered(refused(error))),
+            Err(ScriptError::Stopped(Stop::TimedOut)) if workspace.must_be_quick => Break(Tried::TooLong),
+            Err(error) => Break(Tried::Answered(refused(error))),
         }
     }
 
@@ -195,88 +182,105 @@ impl Run<'_> {
 
     /// Runs the script on this thread if it is quick, and on a blocking thread otherwise.
     pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, PendingReply> {
-        let mut first = None;
-        if !self.is_long() {
-            for lost in 0..QUICK_ATTEMPTS {
-                match self.attempt(request, None, lost, now_ms) {
-                    Attempt::Answered(answer) => return Ok(answer),
-                    Attempt::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
-                        messages.publish(&self.host);
-                        return Ok(answer);
-                    }
-                    Attempt::Submitted(CommitResult::Ready(Err(TableError::Conflict)), ..) => {}
-                    Attempt::Submitted(CommitResult::Ready(Err(error)), ..)
-                        if !matches!(error, TableError::CrossGroup(_) | TableError::Transforming(_)) =>
-                    {
-                        return Ok(error_reply::from_table_error(&error));
-                    }
-                    later @ Attempt::Submitted(..) => {
-                        first = Some(later);
-                        break;
-                    }
-                    Attempt::TooLong => break,
-                }
+        let quick = || self.attempt(request, &mut Turn::default(), MAX_INLINE_RUN_TIME, now_ms);
+        match if self.is_long() { Tried::TooLong } else { quick() } {
+            Tried::Answered(answer) => Ok(answer),
+            Tried::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
+                messages.publish(&self.host);
+                Ok(answer)
             }
+            Tried::Submitted(CommitResult::Ready(Err(rejection)), ..) if is_final(&rejection) => {
+                Ok(Answer::refused(&rejection.into_error()))
+            }
+            first => Err(Box::pin(self.into_owned().finish(request.to_buf(), first))),
         }
-        Err(Box::pin(self.into_owned().finish(request.to_buf(), first)))
     }
 }
 
+/// Whether the work cannot succeed in another attempt, or in another place.
+fn is_final(rejection: &Rejection) -> bool {
+    !matches!(
+        rejection.stop(),
+        Stopped::Again(_) | Stopped::Failed(TableError::CrossGroup(_) | TableError::Transforming(_))
+    )
+}
+
 impl Run<'static> {
-    /// Awaits a commit, publishes its messages and returns the reply. Returns `None` on a conflict.
-    async fn settle(&self, request: &ArgsBuf, attempt: Attempt) -> Option<Answer> {
-        let (submitted, answer, messages) = match attempt {
-            Attempt::Answered(answer) => return Some(answer),
-            Attempt::Submitted(submitted, answer, messages) => (submitted, answer, messages),
-            Attempt::TooLong => return None,
-        };
-        match submitted.await {
-            Ok(_) => {
-                messages.publish(&self.host);
-                Some(answer)
-            }
-            Err(TableError::Conflict) => None,
-            Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
-                let command = find(request.as_args().name())?;
-                Some(run_across_groups(self.base.caller(&self.host), command, request.as_args()).await)
-            }
-            Err(TableError::Transforming(_)) if self.base.has_lost_replica(&self.host) => {
-                let command = find(request.as_args().name())?;
-                Some(Routed::new(self.base.caller(&self.host), command, request.as_args()).run().await)
-            }
-            Err(error) => Some(error_reply::from_table_error(&error)),
-        }
+    /// Continues after the `first` attempt, until the script completes.
+    pub(super) async fn finish(self, request: ArgsBuf, first: Tried) -> Answer {
+        let host = Arc::clone(&self.host);
+        let running = Running { call: Arc::new((self, request)), first: Some(first), needs_thread: false };
+        retry(&host.catalog, Turn::default(), running).await.unwrap_or_else(|cause| Answer::refused(&cause))
     }
 
-    /// Runs the script on blocking threads until it completes. `first` is an attempt that is already in
-    /// flight.
-    pub(super) async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
-        if let Some(first) = first
-            && let Some(answer) = self.settle(&request, first).await
-        {
-            return answer;
-        }
-        let (run, request) = (Arc::new(self), Arc::new(request));
-        let mut contender = Contender::new(run.host.catalog.clone(), MAX_RUN_TIME);
-        for lost in 0..ATTEMPTS {
-            let (own, args) = (run.clone(), request.clone());
-            // After a conflict, other writers may be waiting for this script.
-            let thread = if lost == 0 { Some(run.host.long_work.scripts.reserve().await) } else { None };
-            let running = mnemon_platform::spawn_blocking(move || {
-                let _thread = thread;
-                let now_ms = own.base.database.now_ms();
-                (own.attempt(args.as_args(), Some(&mut contender), lost, now_ms), contender)
-            });
-            let attempt;
-            (attempt, contender) = match running.await {
-                Ok(ended) => ended,
-                Err(stopped) => return Answer::failure(format!("ERR the script was aborted: {stopped}")),
-            };
-            if let Some(answer) = run.settle(&request, attempt).await {
-                return answer;
+    /// The reply after the commit on this node's replica has failed. The work may need other nodes.
+    async fn continue_elsewhere(&self, request: Args<'_>, cause: TableError) -> Answer {
+        let caller = || self.base.caller(&self.host);
+        match (cause, find(request.name())) {
+            (TableError::CrossGroup(_), Some(command)) if self.base.may_coordinate(&self.host) => {
+                run_across_groups(caller(), command, request).await
             }
-            contender.conflicted().await;
+            (TableError::Transforming(_), Some(command)) if self.base.has_lost_replica(&self.host) => {
+                Routed::new(caller(), command, request).run().await
+            }
+            (cause, _) => Answer::refused(&cause),
         }
-        too_many_conflicts()
     }
+}
+
+/// A script that has not completed at once.
+struct Running {
+    call: Arc<(Run<'static>, ArgsBuf)>,
+    first: Option<Tried>,
+    needs_thread: bool,
+}
+
+impl Retried for Running {
+    type Output = Answer;
+
+    async fn attempt(&mut self, mut turn: Turn) -> Result<Answer, Rejection> {
+        let (run, request) = &*self.call;
+        let mut tried = match self.first.take() {
+            Some(first) => first,
+            None if self.needs_thread => Tried::TooLong,
+            None => {
+                run.attempt(request.as_args(), &mut turn, MAX_INLINE_RUN_TIME, run.base.database.now_ms())
+            }
+        };
+        if matches!(tried, Tried::TooLong) {
+            self.needs_thread = true;
+            let call = self.call.clone();
+            let attempt = move |mut turn| {
+                let (run, request) = &*call;
+                run.attempt(request.as_args(), &mut turn, MAX_RUN_TIME, run.base.database.now_ms())
+            };
+            tried = on_script_thread(&run.host, turn, attempt).await?;
+        }
+        let (submitted, answer, messages) = match tried {
+            Tried::Answered(answer) => return Ok(answer),
+            Tried::Submitted(submitted, answer, messages) => (submitted, answer, messages),
+            Tried::TooLong => unreachable!("a script thread stops a script instead"),
+        };
+        match submitted.await {
+            Ok(_) => messages.publish(&run.host),
+            Err(rejection) => {
+                return Ok(run.continue_elsewhere(request.as_args(), rejection.unless_conflict()?).await);
+            }
+        }
+        Ok(answer)
+    }
+}
+
+/// Runs an attempt on a blocking thread. It does not wait for the limit on those while other writers wait for it.
+pub(crate) async fn on_script_thread<T: Send + 'static>(
+    host: &Host,
+    turn: Turn,
+    attempt: impl FnOnce(Turn) -> T + Send + 'static,
+) -> Result<T, Rejection> {
+    let thread = if turn.is_held() { None } else { Some(host.long_work.scripts.reserve().await) };
+    let running = mnemon_platform::spawn_blocking(move || {
+        let _thread = thread;
+        attempt(turn)
+    });
+    running.await.map_err(|stopped| Rejection::failed(TableError::Aborted(stopped.to_string())))
 }

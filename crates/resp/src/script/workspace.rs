@@ -10,12 +10,11 @@ use std::time::Duration;
 use mnemon_channels::Kind;
 use mnemon_script::{ScriptError, Stop};
 use mnemon_store::memory::Reservation;
-use mnemon_store::{Applied, Check, CommitResult, Op, Row};
+use mnemon_store::{Check, CommitResult, Op, Row};
 use mnemon_table::diagnostics::PendingAudit;
-use mnemon_table::{Contender, Table, TableError};
+use mnemon_table::{Committing, Rejection, Table, TableError};
 use tokio::runtime::Handle;
 
-use super::cross_group_rows::CrossGroupRows;
 use super::pending_commit::{Executor, PendingCommit};
 use super::run::{MAX_RUN_TIME, refused, run_in};
 use super::{reach, reply, sequence};
@@ -75,18 +74,11 @@ pub(crate) struct Workspace<'h> {
 }
 
 impl<'h> Workspace<'h> {
-    pub(crate) fn new(host: &'h Arc<Host>, base: &'h ScriptContext<'h>, now_ms: u64) -> Self {
-        Self::continuing(host, base, PendingCommit::new(&base.database, now_ms))
-    }
-
     /// Creates a workspace that sees the effects in `commit`, and adds its own.
-    pub(super) fn continuing(
-        host: &'h Arc<Host>,
-        base: &'h ScriptContext<'h>,
-        commit: PendingCommit,
-    ) -> Self {
+    #[inline]
+    pub(crate) fn new(host: &'h Arc<Host>, base: &'h ScriptContext<'h>, commit: PendingCommit) -> Self {
         Self {
-            earlier_writes: commit.writes(),
+            earlier_writes: commit.attempt.ops().len(),
             commit,
             host,
             base,
@@ -102,17 +94,6 @@ impl<'h> Workspace<'h> {
             must_be_quick: false,
             is_too_slow: false,
         }
-    }
-
-    /// Makes the commands use `rows` instead of this node's replicas.
-    pub(crate) fn with_rows(mut self, rows: Box<CrossGroupRows>) -> Self {
-        self.commit.cross_group = Some(rows);
-        self
-    }
-
-    /// Returns the rows that were passed to [`with_rows`](Self::with_rows).
-    pub(crate) fn take_rows(&mut self) -> Box<CrossGroupRows> {
-        self.commit.cross_group.take().expect("`with_rows` was called")
     }
 
     pub(super) fn host(&self) -> &'h Host {
@@ -141,13 +122,13 @@ impl<'h> Workspace<'h> {
         self.database = if self.selected() == self.base.number {
             // This may be a partition, which a lookup by number does not find.
             Cow::Owned(Arc::clone(&self.base.database))
-        } else if self.commit.cross_group.is_some() {
+        } else if self.commit.is_across_groups() {
             Cow::Owned(self.host.catalog.directory().cross_group_database(self.selected()))
         } else {
             Cow::Owned(self.session().database().clone())
         };
         if self.may_lag() {
-            self.commit.validate_every_read();
+            self.commit.attempt.validate_every_read();
         }
         // The sender may mean its own local database.
         if self.base.tracked.is_some() && !self.database.is_shared() {
@@ -220,15 +201,13 @@ impl<'h> Workspace<'h> {
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn run_allowed(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
         let answer = self.dispatch(command, args);
-        let context = Context {
-            is_cross_group: self.commit.cross_group.is_some(),
-            ..context(self.host, &self.database)
-        };
+        let context =
+            Context { is_cross_group: self.commit.is_across_groups(), ..context(self.host, &self.database) };
         if let Some(cause) = unavailability(&answer, command, args, &context) {
-            match &mut self.commit.cross_group {
-                Some(rows) => return rows.interrupt(cause),
-                None => self.commit.unavailable = Some(Box::new(cause)),
+            if self.commit.is_across_groups() {
+                return self.commit.interrupt(cause);
             }
+            self.commit.unavailable = Some(Box::new(cause));
         }
         answer
     }
@@ -238,7 +217,7 @@ impl<'h> Workspace<'h> {
             return refusal;
         }
         if self.host.catalog.has_remote_tables()
-            && self.commit.cross_group.is_none()
+            && !self.commit.is_across_groups()
             && let Err((refusal, table)) =
                 reach::check(&self.host.catalog, self.base, (command, args), self.selected())
         {
@@ -260,7 +239,7 @@ impl<'h> Workspace<'h> {
             }
         }
         match command.run {
-            Run::Data(plan) if self.commit.cross_group.is_some() => {
+            Run::Data(plan) if self.commit.is_across_groups() => {
                 self.run_on_fetched_rows(command, plan, args)
             }
             Run::Data(_)
@@ -314,18 +293,16 @@ impl<'h> Workspace<'h> {
         args: Args<'a>,
     ) -> Answer {
         let caller = self.caller();
-        let mut rows = self.take_rows();
         let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
-        let delegated = rows.delegate_if_large(&caller, &context, command, args);
+        let delegated = self.commit.delegate_if_large(&caller, &context, command, args);
         let plan = match (delegated, plan(&context, args)) {
             (Delegation::ByKey, _) => None,
             (Delegation::Done(answer), _) => Some(answer.into()),
             (Delegation::NotNeeded, Plan::Query(request)) => {
-                Some(rows.query(&caller, *request, command, args).into())
+                Some(self.commit.query(&caller, *request, command, args).into())
             }
             (Delegation::NotNeeded, plan) => Some(plan),
         };
-        self.commit.cross_group = Some(rows);
         match plan {
             Some(plan) => self.executor().run_plan(plan, args),
             None => self.sum_by_key(command, args),
@@ -382,14 +359,14 @@ impl<'h> Workspace<'h> {
 
     /// Whether there is anything to commit.
     pub(crate) fn has_written(&self) -> bool {
-        self.commit.writes() > self.earlier_writes
+        self.commit.attempt.ops().len() > self.earlier_writes
     }
 
     pub(super) fn written_bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn into_commit(self) -> PendingCommit {
+    pub(crate) fn into_commit(self) -> PendingCommit {
         self.commit
     }
 
@@ -445,15 +422,14 @@ impl<'h> Workspace<'h> {
     /// client's reply, for the receipt of a tracked call.
     pub(crate) fn submit(
         &mut self,
-        contender: Option<&mut Contender>,
         mut further: Vec<Check<'_>>,
         reply: impl FnOnce() -> Answer,
-    ) -> CommitResult<Result<Applied, TableError>> {
+    ) -> Committing {
         match self.conclude(reply) {
             Ok(receipt) => further.extend(receipt),
-            Err(cause) => return CommitResult::Ready(Err(cause)),
+            Err(cause) => return CommitResult::Ready(Err(Rejection::failed(cause))),
         }
-        self.commit.submit(&self.host.catalog, contender, further)
+        self.commit.attempt.commit(&self.host.catalog, further).applied()
     }
 
     /// Checks that the effects may be committed, and returns the check that leaves the receipt of a tracked call.

@@ -38,7 +38,6 @@ impl<'a> Batchable<'a> {
         let first_key = || self.args.get(self.command.key_indexes(self.args).next()?);
         !session.serves_node
             && session.host.batches.is_contended(&self.footprint)
-            && session.host.catalog.has_batches()
             && first_key().is_some_and(|key| session.database.queue_replica(key).is_none())
     }
 

@@ -7,7 +7,6 @@
 //! against the state at its position in the queue.
 
 mod batch;
-mod guarded_reads;
 mod planner;
 mod replay;
 
@@ -16,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{Applied, CommitResult, OpError, Outcome};
-use mnemon_table::TableError;
+use mnemon_table::{Rejection, Retried, Stop, TableError, Turn, retry};
 
 use crate::answer::Answer;
 use crate::command::{Command, Run, connection, flag, pop_size};
@@ -24,11 +23,10 @@ use crate::error_reply;
 use crate::long_work::aside;
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::Site;
-use crate::session::guard;
 use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
 pub(crate) use batch::{BATCH, Batch};
-use planner::{Attempt, PlannedReply, Planner};
+use planner::{PlannedReply, Planner, Submitted};
 pub(crate) use replay::rebuild_reply;
 
 /// Maximum number of commands in a transaction.
@@ -191,46 +189,51 @@ impl Session {
             }
             return self.exec_on_blocking_thread(queue, watches);
         }
-        for left in (0..guard::MAX_ATTEMPTS).rev() {
-            let planner = Planner { host: &self.host, database: &self.database, tracked: self.tracked };
-            let Attempt { pieces, is_guarded, submitted } = planner.attempt(&queue, &watches);
-            match submitted {
-                CommitResult::Ready(Ok(applied)) => {
-                    let pieces = self.run_session_commands(&queue, pieces);
-                    if pieces.iter().any(PlannedReply::is_slow_query) {
-                        return Execution::Later(Box::pin(aside(move || {
-                            answer_all(&queue, pieces, applied)
-                        })));
-                    }
-                    return Execution::Done(answer_all(&queue, pieces, applied));
+        let planner = Planner { host: &self.host, database: &self.database, tracked: self.tracked };
+        let Submitted { pieces, is_guarded, committing } = planner.submit(&queue, &watches, Turn::default());
+        match committing {
+            CommitResult::Ready(Ok(applied)) => {
+                let pieces = self.run_session_commands(&queue, pieces);
+                if pieces.iter().any(PlannedReply::is_slow_query) {
+                    return Execution::Later(Box::pin(aside(move || answer_all(&queue, pieces, applied))));
                 }
-                CommitResult::Ready(Err(TableError::Conflict))
-                    if is_guarded && matches!(planner.hold(&watches).ready(), Some(Ok(_))) => {}
-                CommitResult::Ready(Err(TableError::CrossGroup(_)))
-                    if self.may_cross_groups() && self.uses_several_groups(&queue, &watches) =>
-                {
-                    return self.exec_routed(queue, &watches);
-                }
-                CommitResult::Ready(Err(error)) => return Execution::Done(refused(&error)),
-                later => {
-                    let (host, database, tracked) = (self.host.clone(), self.database.clone(), self.tracked);
-                    // Run the commands that change the session, such as `SELECT`, now, so that the future
-                    // need not borrow the session. Later commands wait for `EXEC` anyway.
-                    let is_refused = self.save_rollback_state(&queue);
-                    let pieces = self.run_session_commands(&queue, pieces);
-                    let attempt = Attempt { pieces, is_guarded, submitted: later };
-                    return Execution::Later(Box::pin(async move {
-                        let planner = Planner { host: &host, database: &database, tracked };
-                        let answer = exec_later(planner, queue, watches, attempt, left).await;
-                        answer.unwrap_or_else(|refusal| {
-                            is_refused.store(true, Ordering::SeqCst);
-                            refusal
-                        })
-                    }));
-                }
+                Execution::Done(answer_all(&queue, pieces, applied))
+            }
+            CommitResult::Ready(Err(rejection))
+                if matches!(rejection.stop(), Stop::Failed(TableError::CrossGroup(_)))
+                    && self.may_cross_groups()
+                    && self.uses_several_groups(&queue, &watches) =>
+            {
+                self.exec_routed(queue, &watches)
+            }
+            CommitResult::Ready(Err(rejection))
+                if !(is_guarded && rejection.is_conflict() && self.may_retry(&queue, &watches)) =>
+            {
+                Execution::Done(refused(&rejection.into_error()))
+            }
+            committing => {
+                let (host, database, tracked) = (self.host.clone(), self.database.clone(), self.tracked);
+                // Run the commands that change the session, such as `SELECT`, now, so that the future need not borrow
+                // the session. Later commands wait for `EXEC` anyway.
+                let is_refused = self.save_rollback_state(&queue);
+                let first =
+                    Submitted { pieces: self.run_session_commands(&queue, pieces), is_guarded, committing };
+                Execution::Later(Box::pin(async move {
+                    let planner = Planner { host: &host, database: &database, tracked };
+                    exec_later(planner, queue, watches, first).await.unwrap_or_else(|refusal| {
+                        is_refused.store(true, Ordering::SeqCst);
+                        refusal
+                    })
+                }))
             }
         }
-        Execution::Done(guard::too_many_conflicts())
+    }
+
+    /// Whether `EXEC` may run again after a conflict. The session commands run before that, so it must be possible to undo
+    /// them if a watched key changes meanwhile.
+    fn may_retry(&self, queue: &Queue, watches: &Watches) -> bool {
+        let is_undoable = || queue.commands.iter().all(|(command, _)| !is_irrevocable(command));
+        watches.is_empty() || is_undoable() && !watches.have_changed_here(&self.host)
     }
 
     /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
@@ -240,8 +243,8 @@ impl Session {
             let runtime = tokio::runtime::Handle::current();
             let exec = move || {
                 let planner = Planner { host: &host, database: &database, tracked };
-                let attempt = planner.attempt(&queue, &watches);
-                let answer = exec_later(planner, queue, watches, attempt, guard::MAX_ATTEMPTS);
+                let first = planner.submit(&queue, &watches, Turn::default());
+                let answer = exec_later(planner, queue, watches, first);
                 mnemon_platform::block_on(&runtime, answer).unwrap_or_else(|refusal| refusal)
             };
             aside(exec).await
@@ -288,34 +291,52 @@ fn is_irrevocable(command: &Command) -> bool {
     matches!(command.name, "hello" | "auth" | "readonly" | "readwrite") || command.name.ends_with("subscribe")
 }
 
-/// Completes `EXEC` when the commit is asynchronous. The session commands have already run. `Err` holds the
-/// reply for a transaction that was not applied.
+/// Completes an `EXEC` whose first commit is in flight or has conflicted. The session commands have already run. `Err`
+/// holds the reply for a transaction that was not applied.
 async fn exec_later(
     planner: Planner<'_>,
     queue: Box<Queue>,
     watches: Watches,
-    mut attempt: Attempt,
-    attempts: usize,
+    first: Submitted,
 ) -> Result<Answer, Answer> {
-    for _ in 0..=attempts {
-        let Attempt { pieces, is_guarded, submitted } = attempt;
-        match submitted.await {
-            Ok(applied) if pieces.iter().any(PlannedReply::is_slow_query) => {
-                return Ok(aside(move || answer_all(&queue, pieces, applied)).await);
-            }
-            Ok(applied) => return Ok(answer_all(&queue, pieces, applied)),
-            Err(TableError::Conflict) if is_guarded && planner.hold(&watches).await.is_ok() => {}
-            Err(error) => return Err(refused(&error)),
+    let exec = Exec { planner, queue: &queue, watches: &watches, first: Some(first), pieces: Vec::new() };
+    match retry(&planner.host.catalog, Turn::default(), exec).await.map_err(|cause| refused(&cause))? {
+        (pieces, applied) if pieces.iter().any(PlannedReply::is_slow_query) => {
+            Ok(aside(move || answer_all(&queue, pieces, applied)).await)
         }
-        attempt = planner.attempt(&queue, &watches);
-        for (piece, before) in attempt.pieces.iter_mut().zip(pieces) {
+        (pieces, applied) => Ok(answer_all(&queue, pieces, applied)),
+    }
+}
+
+struct Exec<'e> {
+    planner: Planner<'e>,
+    queue: &'e Queue,
+    watches: &'e Watches,
+    first: Option<Submitted>,
+    /// The replies that the last attempt has planned.
+    pieces: Vec<PlannedReply>,
+}
+
+impl Retried for Exec<'_> {
+    type Output = (Vec<PlannedReply>, Applied);
+
+    async fn attempt(&mut self, turn: Turn) -> Result<Self::Output, Rejection> {
+        let Submitted { mut pieces, is_guarded, committing } =
+            self.first.take().unwrap_or_else(|| self.planner.submit(self.queue, self.watches, turn));
+        for (piece, before) in pieces.iter_mut().zip(std::mem::take(&mut self.pieces)) {
             if matches!(piece, PlannedReply::Session(_)) {
-                // Keep the reply from the previous attempt, because a session command must run only once.
+                // A session command must run only once.
                 *piece = before;
             }
         }
+        let rejection = match committing.await {
+            Ok(applied) => return Ok((pieces, applied)),
+            Err(rejection) => rejection,
+        };
+        self.pieces = pieces;
+        let is_repeated = is_guarded && rejection.is_conflict() && self.watches.hold(self.planner.host).await;
+        Err(if is_repeated { rejection } else { Rejection::failed(rejection.into_error()) })
     }
-    Err(guard::too_many_conflicts())
 }
 
 /// The answers to all commands.

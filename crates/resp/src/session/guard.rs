@@ -1,35 +1,21 @@
-//! Optimistic execution of plans that depend on rows: read, decide, commit if nothing has changed, otherwise
-//! retry. On a replicated database, the retries share commits (see [`batch`](crate::script::batch)).
+//! Commands that read rows and then decide what to write. On a replicated database, their retries share commits (see
+//! [`batch`](crate::script::batch)).
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_store::{Applied, Check, CommitResult, Overlay, Row, TableId, TableOp};
-use mnemon_table::{Catalog, Table, TableError};
+use mnemon_store::{Applied, CommitResult, TableOp};
+use mnemon_table::{Attempt, Catalog, Committing, Rejection, Retried, Stop, Table, TableError, Turn, retry};
 
 use super::batching::Batchable;
 use super::{Execution, Session, TrackedCall};
 use crate::answer::Answer;
 use crate::command::{Command, Decide, DecideAcross, Decision, FinishMany, TableKey, find, flag};
-use crate::error_reply;
-use crate::failure::Failure;
-use crate::protocol::Args;
+use crate::protocol::{Args, ArgsBuf};
 use crate::routing::run_across_groups;
 use crate::script::run::Work;
 
-/// Number of attempts before a command starts yielding to other clients between attempts.
-const ATTEMPTS_BEFORE_YIELD: usize = 8;
-/// Maximum number of conflicting attempts before a command fails.
-pub(super) const MAX_ATTEMPTS: usize = 1_000;
-
 /// A guarded command as the work of a batch.
 const PLANNED: Work = Work::Steps(|workspace, args| workspace.run_planned(args));
-
-/// The reply after too many conflicts.
-pub(crate) fn too_many_conflicts() -> Answer {
-    let text = "ABORTED the command was not applied, because other clients kept changing its keys; retry it";
-    Answer::failed(Failure::Aborted, text)
-}
 
 /// The function that turns the rows a command has read into its writes or its reply.
 #[derive(Clone, Copy)]
@@ -41,26 +27,34 @@ pub(super) enum Decider {
 }
 
 impl Decider {
-    /// Returns the operations to commit, or `Err` with the reply if there is nothing to commit.
+    /// Reads the rows and adds the command's operations to the attempt. Returns `Err` with the reply if there are none.
+    ///
+    /// # Errors
+    /// The error of a row that cannot be read.
     pub(super) fn decide<'a>(
         self,
-        home: &Table,
+        attempt: &mut Attempt<'a>,
+        (catalog, home): (&Catalog, &Table),
         places: &[TableKey<'a>],
         args: Args<'a>,
-        rows: &[Option<Row>],
-    ) -> Result<(Vec<TableOp<'a>>, FinishMany), Answer> {
+    ) -> Result<Result<FinishMany, Answer>, TableError> {
+        let rows = places.iter().map(|(table, key)| attempt.row(catalog, table, key));
+        let rows = &rows.collect::<Result<Vec<_>, _>>()?;
         let decision = match self {
             Self::Here(decide) => decide(home, args, rows),
             Self::Across(decide) => decide(places, args, rows),
         };
-        match decision {
+        Ok(match decision {
             Decision::Answered(answer) => Err(answer),
             Decision::Commit(ops, finish) => {
-                let table = home.id();
-                Ok((ops.into_iter().map(|op| TableOp { table, op }).collect(), finish))
+                attempt.defer(ops.into_iter().map(|op| TableOp { table: home.id(), op }));
+                Ok(finish)
             }
-            Decision::CommitAcross(ops, finish) => Ok((ops, finish)),
-        }
+            Decision::CommitAcross(ops, finish) => {
+                attempt.defer(ops);
+                Ok(finish)
+            }
+        })
     }
 }
 
@@ -69,90 +63,33 @@ pub(super) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey
     keys.into_iter().map(|key| (home.clone(), key.into())).collect()
 }
 
-/// The database that physically stores the rows of `table`. It differs from `table` if `overlay` holds an
-/// uncommitted `SWAPDB` of that database.
-pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc<Table>) -> &'t Arc<Table> {
-    let origin = overlay.origin(table.id());
-    if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }
+/// Runs a command once. Returns its commit, or `Err` with the reply if it has nothing to commit.
+fn attempt<'a>(
+    turn: Turn,
+    (catalog, home, tracked): (&Catalog, &Table, Option<TrackedCall>),
+    (decider, places): (Decider, &[TableKey<'a>]),
+    args: Args<'a>,
+) -> Result<(Committing, FinishMany), Answer> {
+    let mut attempt = Attempt::new(turn);
+    let finish = decider
+        .decide(&mut attempt, (catalog, home), places, args)
+        .map_err(|cause| Answer::refused(&cause))??;
+    Ok((attempt.commit(catalog, Vec::from_iter(tracked.map(TrackedCall::check))).applied(), finish))
 }
 
-/// Reads the row at each key. The reads are not atomic. Fails if rows have left this node or are loading, as they
-/// may be when a command is repeated.
-pub(super) fn rows_of(places: &[TableKey<'_>]) -> Result<Vec<Option<Row>>, TableError> {
-    places.iter().map(|(table, key)| table.local()?.get(key)).collect()
-}
-
-/// The commit clock of the last `SWAPDB` of each database among these keys. Must be called before the rows
-/// are read.
-pub(super) fn swapped(places: &[TableKey<'_>]) -> Vec<(TableId, u64)> {
-    let mut swapped: Vec<(TableId, u64)> = Vec::new();
-    for table in places.iter().filter_map(|(table, _)| table.here()) {
-        if swapped.iter().all(|(known, _)| *known != table.id()) {
-            swapped.push((table.id(), table.swapped()));
-        }
-    }
-    swapped
-}
-
-/// The commit conditions that these keys still hold these rows.
-pub(super) fn checks<'a>(
-    places: &[TableKey<'a>],
-    swapped: Vec<(TableId, u64)>,
-    rows: &[Option<Row>],
-) -> Vec<Check<'a>> {
-    let version = |row: &Option<Row>| row.as_ref().map_or(0, Row::read_version);
-    let both = places.iter().zip(rows);
-    let keys = both.map(|((table, key), row)| Check::Key {
-        table: table.id(),
-        key: key.clone(),
-        version: version(row),
-    });
-    let swapped = swapped.into_iter().map(|(table, clock)| Check::Swapped { table, clock });
-    swapped.chain(keys).collect()
-}
-
-/// The result of one attempt: a reply, or a commit in flight.
-enum Attempt {
-    Answered(Answer),
-    Submitted(CommitResult<Result<Applied, TableError>>, FinishMany),
-}
-
-fn attempt(
-    catalog: &Catalog,
-    home: &Table,
-    places: &[TableKey<'_>],
-    decider: Decider,
-    args: Args<'_>,
-    tracked: Option<TrackedCall>,
-) -> Attempt {
-    let swapped = swapped(places);
-    let rows = match rows_of(places) {
-        Ok(rows) => rows,
-        Err(error) => return Attempt::Answered(error_reply::from_table_error(&error)),
-    };
-    let places: Vec<TableKey<'_>> =
-        places.iter().map(|(table, key)| (table.clone(), Cow::Borrowed(&**key))).collect();
-    match decider.decide(home, &places, args, &rows) {
-        Err(answer) => Attempt::Answered(answer),
-        Ok((ops, finish)) => {
-            let mut checks = checks(&places, swapped, &rows);
-            checks.extend(tracked.map(TrackedCall::check));
-            Attempt::Submitted(catalog.submit(checks, ops).applied(), finish)
-        }
-    }
-}
-
-/// The reply for a completed attempt; `None` on a conflict.
+/// The reply for a completed attempt.
+///
+/// # Errors
+/// A conflict.
 fn settle(
-    table: &Table,
+    home: &Table,
     args: Args<'_>,
-    applied: Result<Applied, TableError>,
+    committed: Result<Applied, Rejection>,
     finish: FinishMany,
-) -> Option<Answer> {
-    match applied {
-        Ok(applied) => Some(finish(table, args, &mut applied.outcomes.into_iter())),
-        Err(TableError::Conflict) => None,
-        Err(error) => Some(error_reply::from_table_error(&error)),
+) -> Result<Answer, Rejection> {
+    match committed {
+        Ok(applied) => Ok(finish(home, args, &mut applied.outcomes.into_iter())),
+        Err(rejection) => Ok(Answer::refused(&rejection.unless_conflict()?)),
     }
 }
 
@@ -169,73 +106,79 @@ impl Session {
         if let Some(batchable) = batchable.take_if(|batchable| batchable.has_batch(self)) {
             return Execution::Later(batchable.run_here(self, PLANNED));
         }
-        for left in (MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD..MAX_ATTEMPTS).rev() {
-            match attempt(&self.host.catalog, &self.database, places, decider, args, self.tracked) {
-                Attempt::Answered(answer) => return Execution::Done(answer),
-                Attempt::Submitted(CommitResult::Ready(Err(TableError::CrossGroup(_))), _)
-                    if self.may_cross_groups()
+        let (catalog, home, tracked) = (&self.host.catalog, &self.database, self.tracked);
+        let (first, finish) =
+            match attempt(Turn::default(), (catalog, home, tracked), (decider, places), args) {
+                Err(answer) => return Execution::Done(answer),
+                Ok((CommitResult::Ready(Err(rejection)), _))
+                    if matches!(rejection.stop(), Stop::Failed(TableError::CrossGroup(_)))
+                        && self.may_cross_groups()
                         && let Some(command) = find(args.name()) =>
                 {
                     return Execution::Later(run_across_groups(self.caller(), command, args));
                 }
-                Attempt::Submitted(CommitResult::Ready(applied), finish) => {
-                    if let Some(answer) = settle(&self.database, args, applied, finish) {
-                        return Execution::Done(answer);
-                    }
+                Ok((CommitResult::Ready(committed), finish)) => match settle(home, args, committed, finish) {
+                    Ok(answer) => return Execution::Done(answer),
+                    Err(conflict) => (CommitResult::Ready(Err(conflict)), finish),
+                },
+                Ok(in_flight) => in_flight,
+            };
+        let (catalog, home, args) = (catalog.clone(), home.clone(), args.to_buf());
+        if let Some(batchable) = batchable {
+            let batched = batchable.run_here(self, PLANNED);
+            return Execution::Later(Box::pin(async move {
+                match settle(&home, args.as_args(), first.await, finish).ok() {
+                    Some(answer) => answer,
+                    None => batched.await,
                 }
-                Attempt::Submitted(later, finish) if let Some(batchable) = batchable => {
-                    let (home, request, batched) =
-                        (self.database.clone(), args.to_buf(), batchable.run_here(self, PLANNED));
-                    return Execution::Later(Box::pin(async move {
-                        match settle(&home, request.as_args(), later.await, finish) {
-                            Some(answer) => answer,
-                            None => batched.await,
-                        }
-                    }));
-                }
-                Attempt::Submitted(later, finish) => {
-                    return self.run_guarded_later(places, decider, args, later, finish, left);
-                }
-            }
+            }));
         }
-        let lost = CommitResult::Ready(Err(TableError::Conflict));
-        self.run_guarded_later(
-            places,
-            decider,
-            args,
-            lost,
-            |_, _, _| too_many_conflicts(),
-            MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD,
-        )
-    }
-
-    /// Continues `run_guarded` when the commit is asynchronous or the command must yield to other clients.
-    fn run_guarded_later(
-        &self,
-        places: &[TableKey<'_>],
-        decider: Decider,
-        args: Args<'_>,
-        mut result: CommitResult<Result<Applied, TableError>>,
-        mut finish: FinishMany,
-        attempts: usize,
-    ) -> Execution {
-        let (catalog, home, tracked) = (self.host.catalog.clone(), self.database.clone(), self.tracked);
-        let owned = places.iter().map(|(table, key)| (table.clone(), key.to_vec()));
-        let (args, owned) = (args.to_buf(), owned.collect::<Vec<_>>());
+        let places = places.iter().map(|(table, key)| (table.clone(), key.to_vec().into())).collect();
         Execution::Later(Box::pin(async move {
-            for _ in 0..=attempts {
-                if let Some(answer) = settle(&home, args.as_args(), result.await, finish) {
-                    return answer;
-                }
-                tokio::task::yield_now().await;
-                let places: Vec<TableKey<'_>> =
-                    owned.iter().map(|(table, key)| (table.clone(), key.into())).collect();
-                match attempt(&catalog, &home, &places, decider, args.as_args(), tracked) {
-                    Attempt::Answered(answer) => return answer,
-                    Attempt::Submitted(again, then) => (result, finish) = (again, then),
-                }
-            }
-            too_many_conflicts()
+            let guarded = Guarded {
+                catalog: &catalog,
+                home,
+                tracked,
+                decider,
+                places,
+                args,
+                first: Some((first, finish)),
+            };
+            retry(&catalog, Turn::default(), guarded).await.unwrap_or_else(|cause| Answer::refused(&cause))
         }))
+    }
+}
+
+/// A command that has not completed at once.
+struct Guarded<'c> {
+    catalog: &'c Catalog,
+    home: Arc<Table>,
+    tracked: Option<TrackedCall>,
+    decider: Decider,
+    places: Vec<TableKey<'static>>,
+    args: ArgsBuf,
+    first: Option<(Committing, FinishMany)>,
+}
+
+impl Retried for Guarded<'_> {
+    type Output = Answer;
+
+    async fn attempt(&mut self, turn: Turn) -> Result<Answer, Rejection> {
+        let first = self.first.take().map(Ok);
+        let again = || {
+            attempt(
+                turn,
+                (self.catalog, &self.home, self.tracked),
+                (self.decider, &self.places),
+                self.args.as_args(),
+            )
+        };
+        match first.unwrap_or_else(again) {
+            Ok((committing, finish)) => {
+                let committed = committing.await;
+                settle(&self.home, self.args.as_args(), committed, finish)
+            }
+            Err(answer) => Ok(answer),
+        }
     }
 }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
-use mnemon_store::{Applied, CommitResult};
-use mnemon_table::{Contender, Table, TableError};
+use mnemon_table::{Committing, Rejection, Retried, Table, TableError, Turn, retry};
 
 use super::batching::Batchable;
 use super::exec::Queue;
 use super::watching::Watches;
-use super::{Execution, Session, TrackedCall, guard};
+use super::{Execution, Session, TrackedCall};
 use crate::answer::Answer;
 use crate::command::{self, Command, Family};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 use crate::routing::{Caller, RoutedTransaction};
-use crate::script::run::{MAX_RUN_TIME, Run, Work};
+use crate::script::pending_commit::PendingCommit;
+use crate::script::run::{MAX_RUN_TIME, Run, Work, on_script_thread};
 use crate::script::workspace::{Messages, Workspace};
 use crate::users::User;
 
@@ -50,7 +50,7 @@ impl ScriptContext<'_> {
 
     /// Whether commands that turn out to need other groups may run again as a transaction over all of them.
     pub(crate) fn may_cross_groups(&self, host: &Host) -> bool {
-        !self.speaks_cluster && host.catalog.has_two_phase_commit()
+        !self.speaks_cluster && host.catalog.is_in_cluster()
     }
 
     /// Whether this node runs that transaction. The sender of a tracked call does so itself, to know its outcome.
@@ -151,11 +151,8 @@ impl Session {
         }
         let base = self.base().into_owned();
         let is_refused = self.save_rollback_state(&queue);
-        if !watches.is_empty() {
-            let held = self.host.catalog.submit(watches.checks().collect(), Vec::new()).applied().ready();
-            if matches!(held, Some(Err(TableError::Conflict))) {
-                return Execution::Done(Reply::NullArray.into());
-            }
+        if watches.have_changed_here(&self.host) {
+            return Execution::Done(Reply::NullArray.into());
         }
         // Run commands that act on the session now, because the future that runs the transaction cannot
         // borrow the session.
@@ -181,8 +178,6 @@ impl Session {
         }))
     }
 }
-
-type Submitted = CommitResult<Result<Applied, TableError>>;
 
 /// The phase in which a queued command runs, in a transaction that contains scripts.
 enum Step {
@@ -210,45 +205,32 @@ impl ScriptTransaction {
         if !database.answers_at_once() {
             database.caught_up_version().await.map_err(|error| error_reply::from_table_error(&error))?;
         }
-        let mut contender = Contender::new(self.host.catalog.clone(), MAX_RUN_TIME);
-        // Only the first attempt waits for a thread, because later ones may hold locks.
-        let mut first_thread = Some(self.host.long_work.scripts.reserve().await);
-        for _ in 0..guard::MAX_ATTEMPTS {
-            let (own, thread) = (self.clone(), first_thread.take());
-            let running = mnemon_platform::spawn_blocking(move || {
-                let _thread = thread;
-                (own.attempt(&mut contender), contender)
-            });
-            let given_up = |stopped| Answer::failure(format!("ERR the transaction was aborted: {stopped}"));
-            let attempt;
-            (attempt, contender) = running.await.map_err(given_up)?;
-            let (submitted, mut answers, messages) = attempt?;
-            match submitted.await {
-                Ok(_) => {
-                    messages.publish(&self.host);
-                    return Ok(self.after_commit(answers));
-                }
-                Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
-                    self.run_again(&mut answers, RoutedTransaction::run_across_groups).await?;
-                    return Ok(self.after_commit(answers));
-                }
-                Err(TableError::Transforming(_)) if self.base.has_lost_replica(&self.host) => {
-                    self.run_again(&mut answers, |transaction| Box::pin(transaction.run())).await?;
-                    return Ok(self.after_commit(answers));
-                }
-                Err(TableError::Conflict) if self.watches.hold(&self.host).await => {
-                    contender.conflicted().await
-                }
-                Err(TableError::Conflict) => return Err(Reply::NullArray.into()),
-                Err(error) => return Err(error_reply::from_table_error(&error)),
+        let retried = retry(&self.host.catalog, Turn::default(), Repeating(&self)).await;
+        retried.map_err(|cause| Answer::refused(&cause))?
+    }
+
+    /// The reply after the commit on this node's replica has failed. The commands may need other nodes.
+    async fn continue_elsewhere(
+        &self,
+        mut answers: Vec<Answer>,
+        cause: TableError,
+    ) -> Result<Answer, Answer> {
+        match cause {
+            TableError::CrossGroup(_) if self.base.may_coordinate(&self.host) => {
+                self.run_again(&mut answers, RoutedTransaction::run_across_groups).await?;
             }
+            TableError::Transforming(_) if self.base.has_lost_replica(&self.host) => {
+                self.run_again(&mut answers, |transaction| Box::pin(transaction.run())).await?;
+            }
+            cause => return Err(Answer::refused(&cause)),
         }
-        Err(guard::too_many_conflicts())
+        Ok(self.after_commit(answers))
     }
 
     /// Runs all commands once.
-    fn attempt(&self, contender: &mut Contender) -> Result<(Submitted, Vec<Answer>, Messages), Answer> {
-        let mut workspace = Workspace::new(&self.host, &self.base, self.base.database.now_ms());
+    fn execute(&self, turn: Turn) -> Result<(Committing, Vec<Answer>, Messages), Answer> {
+        let commit = PendingCommit::on_replica(turn, &self.base.database, self.base.database.now_ms());
+        let mut workspace = Workspace::new(&self.host, &self.base, commit);
         let mut answers = Vec::with_capacity(self.queue.commands.len());
         for ((command, args), step) in self.queue.commands.iter().zip(&self.steps) {
             let args = args.as_args();
@@ -266,8 +248,7 @@ impl ScriptTransaction {
                 Step::InWorkspace => workspace.run(args),
             });
         }
-        let submitted = workspace
-            .submit(Some(contender), self.watches.checks().collect(), || Answer::All(answers.clone()));
+        let submitted = workspace.submit(self.watches.checks().collect(), || Answer::All(answers.clone()));
         Ok((submitted, answers, workspace.take_messages()))
     }
 
@@ -299,5 +280,30 @@ impl ScriptTransaction {
             }
         }
         Answer::All(answers)
+    }
+}
+
+struct Repeating<'t>(&'t Arc<ScriptTransaction>);
+
+impl Retried for Repeating<'_> {
+    type Output = Result<Answer, Answer>;
+
+    async fn attempt(&mut self, turn: Turn) -> Result<Self::Output, Rejection> {
+        let (this, own) = (self.0, self.0.clone());
+        let (submitted, answers, messages) =
+            match on_script_thread(&this.host, turn, move |turn| own.execute(turn)).await? {
+                Ok(executed) => executed,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+        Ok(match submitted.await {
+            Ok(_) => {
+                messages.publish(&this.host);
+                Ok(this.after_commit(answers))
+            }
+            Err(rejection) if rejection.is_conflict() && !this.watches.hold(&this.host).await => {
+                Err(Reply::NullArray.into())
+            }
+            Err(rejection) => this.continue_elsewhere(answers, rejection.unless_conflict()?).await,
+        })
     }
 }

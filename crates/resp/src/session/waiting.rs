@@ -260,8 +260,7 @@ mod tests {
 
     #[test]
     fn a_command_that_has_lost_to_other_writers_keeps_waiting() {
-        let across_groups = Answer::refused(&mnemon_table::TableError::Aborted(String::new()));
-        assert!(must_wait(&across_groups) && must_wait(&crate::session::too_many_conflicts()));
+        assert!(must_wait(&Answer::refused(&mnemon_table::TableError::Aborted(String::new()))));
         assert!(!must_wait(&Answer::error("ABORTED is only the text of this error")));
     }
 

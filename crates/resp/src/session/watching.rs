@@ -79,6 +79,16 @@ impl Watches {
         self.is_empty() || host.catalog.submit(self.checks().collect(), Vec::new()).applied().await.is_ok()
     }
 
+    /// Whether a watched key of a local database has changed. For other databases, only a commit can show that.
+    pub(super) fn have_changed_here(&self, host: &Host) -> bool {
+        let is_local = !self.is_empty() && self.keys.values().all(|watch| watch.table.answers_at_once());
+        is_local
+            && matches!(
+                host.catalog.submit(self.checks().collect(), Vec::new()).ready(),
+                Some(Err(TableError::Conflict))
+            )
+    }
+
     /// The commit conditions that all watched keys are unchanged.
     pub(super) fn checks(&self) -> impl Iterator<Item = Check<'_>> {
         self.keys.iter().flat_map(|((table, key), watch)| {

@@ -1,11 +1,14 @@
-//! Many clients on three nodes that run scripts and pops on the same keys.
+//! Many clients that use the same keys.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use mnemon_resp::protocol::Reply;
+use mnemon_resp::{Server, ServerConfig};
+use mnemon_store::SystemClock;
 
 use crate::client::Client;
-use crate::cluster::on_three_nodes;
+use crate::cluster::{exec, on_three_nodes};
 
 const CLIENTS: usize = 12;
 const ROUNDS: usize = 10;
@@ -35,6 +38,49 @@ fn contended_scripts_and_pops_take_effect_once_on_every_strong_placement() {
             }
         }
     });
+}
+
+#[test]
+fn a_long_command_finishes_after_a_few_conflicts_beside_a_writer() {
+    const UNION: &str = "ZUNIONSTORE week 2 monday tuesday";
+    const SCRIPTED: &str = "return redis.call('ZUNIONSTORE', 'week', 2, 'monday', 'tuesday')";
+    let catalog = mnemon_testkit::catalog(Box::new(SystemClock));
+    let config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), threads: 2, ..ServerConfig::default() };
+    let server = Server::bind(config, catalog.clone()).unwrap();
+    let connect = || Client::connect(server.local_addr());
+    let mut client = connect();
+    let members = String::from_iter((0..2_000).map(|number| format!(" {number} player{number}")));
+    for day in ["monday", "tuesday"] {
+        assert_eq!(client.say(&format!("ZADD {day}{members}")), Reply::Int(2_000));
+    }
+    let is_done = AtomicBool::new(false);
+    let outcomes = std::thread::scope(|scope| {
+        // At least one of the writers is on another I/O thread than the client.
+        for mut writer in [connect(), connect()] {
+            assert!(!writer.say("ZINCRBY tuesday 1 player7").is_error());
+            let is_done = &is_done;
+            scope.spawn(move || {
+                while !is_done.load(Ordering::Relaxed) {
+                    assert!(!writer.say("ZINCRBY tuesday 1 player7").is_error());
+                }
+            });
+        }
+        let forms: [fn(&mut Client) -> Reply; 3] = [
+            |client| Reply::Array(vec![client.say(UNION)]),
+            |client| exec(client, &[UNION]),
+            |client| Reply::Array(vec![client.call(&["EVAL", SCRIPTED, "0"])]),
+        ];
+        let outcomes = forms.map(|send| {
+            let before = catalog.conflicts();
+            (send(&mut client), catalog.conflicts() - before)
+        });
+        is_done.store(true, Ordering::Relaxed);
+        outcomes
+    });
+    for (reply, conflicts) in outcomes {
+        assert_eq!(reply, Reply::Array(vec![Reply::Int(2_000)]));
+        assert!(conflicts <= 8, "{conflicts} conflicts");
+    }
 }
 
 /// Lets each client send a command repeatedly, and returns the distinct replies.

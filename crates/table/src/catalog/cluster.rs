@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Release;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_platform::since_boot;
 use mnemon_store::{Clock, Holders, ReadHints, SchemaWatcher, Sink, Store, StoreConfig};
 use tokio::time::sleep;
@@ -93,12 +92,6 @@ impl Catalog {
     #[must_use]
     pub fn is_in_cluster(&self) -> bool {
         self.router.cluster().is_some()
-    }
-
-    /// Whether this node is in a cluster whose nodes all support transactions over several groups.
-    #[must_use]
-    pub fn has_two_phase_commit(&self) -> bool {
-        self.router.cluster().is_some() && self.router.has_level(FormatLevel::TWO_PHASE_COMMIT)
     }
 
     /// Waits until a bounded replicated table has been read on this node, and returns the hints by the name of

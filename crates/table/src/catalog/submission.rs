@@ -15,7 +15,7 @@ use crate::error::{TableError, unnamed};
 use crate::table::Table;
 
 /// The tables that a commit may touch, captured when it was submitted.
-struct CommitTables {
+pub(crate) struct CommitTables {
     diagnostics: Arc<Diagnostics>,
     directory: Arc<Directory>,
 }
@@ -26,7 +26,7 @@ impl CommitTables {
     }
 
     /// Converts a store error to a `TableError`.
-    fn explain(&self, error: StoreError) -> TableError {
+    pub(crate) fn explain(&self, error: StoreError) -> TableError {
         self.diagnostics.record_error(&error);
         let (StoreError::Loading(id)
         | StoreError::WriteLocked(id)
@@ -61,10 +61,7 @@ fn clears_tables(commit: &Commit<'_>) -> bool {
 
 impl Catalog {
     /// Like [`submit_commit`](Self::submit_commit), with table names in its errors.
-    pub(crate) fn submit_explained(
-        &self,
-        commit: &mut Commit<'_>,
-    ) -> CommitResult<Result<Applied, TableError>> {
+    fn submit_explained(&self, commit: &mut Commit<'_>) -> CommitResult<Result<Applied, TableError>> {
         let result = self.submit_commit(commit);
         self.with_table_errors(result)
     }
@@ -352,7 +349,7 @@ impl Catalog {
         self.with_table_errors(read.map_or_else(|| replica.commit(&commit), CommitResult::Ready))
     }
 
-    fn commit_tables(&self) -> CommitTables {
+    pub(crate) fn commit_tables(&self) -> CommitTables {
         CommitTables { diagnostics: self.diagnostics.clone(), directory: Arc::clone(&self.directory()) }
     }
 }

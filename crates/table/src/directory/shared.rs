@@ -161,7 +161,7 @@ impl Directory {
         })
     }
 
-    /// Returns a database's handle for a [`CrossGroupAttempt`](crate::cross_group::CrossGroupAttempt). It has no
+    /// Returns a database's handle for an [attempt across groups](crate::Attempt::across_groups). It has no
     /// rows, but the cluster's time and the same ID on every node.
     #[must_use]
     pub fn cross_group_database(&self, number: usize) -> Arc<Table> {

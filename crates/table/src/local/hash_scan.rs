@@ -151,6 +151,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::Catalog;
+    use crate::search::tests::commit_around;
 
     fn put(number: u32) -> Op<'static> {
         Op::Put {
@@ -245,7 +246,7 @@ mod tests {
         let make = Op::FieldPut { key: b"h"[..].into(), fields: vec![field(b"f")], when: When::Always };
         let unmake = Op::FieldDelete { key: b"h"[..].into(), fields: vec![b"f"[..].into()] };
         let ops = [delete, make, unmake, Op::Clear, put(9)].map(on_table).into();
-        let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
+        let applied = commit_around(&catalog, Vec::new(), ops).unwrap();
         let before = applied.before.unwrap();
         let found = |ahead| table.hash_scan(State::InCommit(&before, ahead), 0, 100).unwrap().rows;
         assert_eq!(found(0).len(), 5);
@@ -261,7 +262,8 @@ mod tests {
         let (own, other) = (catalog(), catalog());
         let table = own.database(0);
         drop(table.local().unwrap().submit(&put(1)).ready());
-        let applied = other.submit_around(Vec::new(), Vec::new()).ready().unwrap().unwrap();
+        let applied =
+            commit_around(&other, Vec::new(), vec![TableOp { table: table.id(), op: Op::Count }]).unwrap();
         let before = applied.before.unwrap();
         for state in [State::Snapshot(&before.snapshot), State::InCommit(&before, 0)] {
             assert!(table.hash_scan(state, 0, 10).is_err());

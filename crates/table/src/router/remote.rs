@@ -26,7 +26,9 @@ use crate::schema_history::first_version_of;
 use crate::table::{Shared, Table};
 use crate::table_version::{Backing, TableVersion};
 
-pub(crate) use call::{Holder, Node, TableCall};
+#[cfg(test)]
+pub(crate) use call::Node;
+pub(crate) use call::{Holder, TableCall};
 pub(crate) use error::Causes;
 pub use error::RemoteError;
 pub(crate) use request::{Alteration, FencePurpose, Read, Reply, Request, StagingStep, Write, undecodable};

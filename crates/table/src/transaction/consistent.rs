@@ -1,4 +1,4 @@
-//! Consistent reads within a transaction attempt (opacity), by timestamp extension.
+//! The reads of a closure on this node's replica, which are always consistent (opacity), by timestamp extension.
 //!
 //! Each attempt has a clock, initially from shortly before its start. A read that finds nothing newer is
 //! valid at that clock and at every clock since. If a read finds a newer row, or an absent key where
@@ -12,7 +12,8 @@ use std::ops::Bound;
 
 use mnemon_store::{Kind, Row, Scan, Seen, Source, Store, StoreError};
 
-use super::attempt::{Attempt, ReadSchema, ScanRead};
+use super::attempt::Attempt;
+use super::replica_reads::{ReadSchema, ScanRange, ScanRead};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::local::view::{Span, View, Walk};
@@ -25,31 +26,42 @@ const MAX_READ_RETRIES: usize = 32;
 
 /// An attempt and the store that it reads from.
 pub(crate) struct AttemptView<'a> {
-    pub(crate) attempt: &'a mut Attempt,
+    pub(crate) attempt: &'a mut Attempt<'static>,
     pub(crate) store: &'a Store,
 }
 
 impl AttemptView<'_> {
+    /// Adds a table's schema to the read set. Call this before using its rows.
+    #[inline]
+    pub(crate) fn enter(&mut self, table: &LocalTable) -> Result<(), TableError> {
+        if self.attempt.replica.add_table(table) {
+            Ok(())
+        } else {
+            Err(self.attempt.mark_conflict(table.id(), None))
+        }
+    }
+
     /// Checks that the read set has not changed since the attempt's clock, which stays the same.
     pub(super) fn validate(&mut self) -> Result<(), TableError> {
         self.validate_tables()?;
-        let (store, clock) = (self.store, self.attempt.clock);
+        let (store, clock) = (self.store, self.attempt.replica.clock);
         // Another group may already accept writes to a fenced table.
         let is_locked = |noted: &ReadSchema| store.copy(noted.table).is_ok_and(|copy| copy.is_write_locked());
-        let is_valid = !self.attempt.schemas.iter().any(is_locked) && self.is_read_set_valid_at(clock)?;
+        let is_valid =
+            !self.attempt.replica.schemas.iter().any(is_locked) && self.is_read_set_valid_at(clock)?;
         if is_valid { Ok(()) } else { Err(TableError::Conflict) }
     }
 
     fn validate_tables(&mut self) -> Result<(), TableError> {
-        for place in 0..self.attempt.schemas.len() {
-            let ReadSchema { table, version, .. } = self.attempt.schemas[place];
+        for place in 0..self.attempt.replica.schemas.len() {
+            let ReadSchema { table, version, .. } = self.attempt.replica.schemas[place];
             // A table whose rows have moved is no longer in the store.
             if !self.store.copy(table).is_ok_and(|copy| copy.schema_version() == version) {
                 return Err(self.attempt.mark_conflict(table, None));
             }
         }
-        for place in 0..self.attempt.swapped.len() {
-            let (table, noted) = self.attempt.swapped[place];
+        for place in 0..self.attempt.replica.swapped.len() {
+            let (table, noted) = self.attempt.replica.swapped[place];
             if self.store.copy(table)?.swapped() != noted {
                 return Err(self.attempt.mark_conflict(table, None));
             }
@@ -64,12 +76,12 @@ impl AttemptView<'_> {
             // Read the clock first, so that any later change is newer and is detected when it is read.
             let clock = self.store.clock();
             if self.is_read_set_valid_at(clock)? {
-                self.attempt.clock = clock;
+                self.attempt.replica.clock = clock;
                 return Ok(());
             }
         }
         let table = self.attempt.overlay.entries().first().map(|entry| entry.table);
-        let table = table.or_else(|| self.attempt.scans.first().map(|scan| scan.table));
+        let table = table.or_else(|| self.attempt.replica.scans.first().map(|scan| scan.table));
         Err(table.map_or(TableError::Conflict, |table| self.attempt.mark_conflict(table, None)))
     }
 
@@ -94,8 +106,8 @@ impl AttemptView<'_> {
                 || last_removal <= clock
                 || !self.store.may_have_been(&copy, entry.key(), clock);
         }
-        for place in 0..self.attempt.scans.len() {
-            let scan = &self.attempt.scans[place];
+        for place in 0..self.attempt.replica.scans.len() {
+            let scan = &self.attempt.replica.scans[place];
             match self.latest_removal_in_scan(scan)? {
                 Some(removal) => held &= removal <= clock,
                 None => {
@@ -113,12 +125,9 @@ impl AttemptView<'_> {
         if self.store.pending.covers(read.table, None) {
             return Ok(None);
         }
-        let source = read.index.clone().map_or(Source::Rows, Source::Index);
-        let bound = |bound: &Bound<Box<[u8]>>| bound.as_ref().map(|bytes| bytes.to_vec());
-        let span = Span { source, from: bound(&read.from), to: bound(&read.to), reverse: false };
         let mut now: Vec<Seen> = Vec::with_capacity(read.seen.len());
         let mut removal = 0;
-        let mut scan = span.scan();
+        let mut scan = read.range.scan();
         while let Some(page) = scan.next_page(self.store, &copy, None)? {
             removal = removal.max(page.last_removal);
             now.extend(page.rows.iter().map(|row| (row.key().into(), row.version())));
@@ -135,7 +144,7 @@ impl AttemptView<'_> {
     /// Fails the attempt if a row that it read has since expired. Otherwise the attempt could see that row
     /// but miss other rows that expired at the same moment.
     fn check_no_read_expired(&mut self, table: &LocalTable) -> Result<(), TableError> {
-        let expired = self.attempt.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
+        let expired = self.attempt.replica.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
         if expired { Err(self.attempt.mark_conflict(table.id(), None)) } else { Ok(()) }
     }
 
@@ -166,8 +175,12 @@ impl AttemptView<'_> {
         };
         let own = |bound: &Bound<Vec<u8>>| bound.as_ref().map(|bytes| Box::from(&**bytes));
         let (from, to) = (own(&span.from), own(&span.to));
-        let place = self.attempt.scans.len();
-        self.attempt.scans.push(ScanRead { table: table.id(), index, from, to, seen: Vec::new() });
+        let place = self.attempt.replica.scans.len();
+        self.attempt.replica.scans.push(ScanRead {
+            table: table.id(),
+            range: ScanRange { index, from, to },
+            seen: Vec::new(),
+        });
         let mut scan = span.scan();
         let mut chases = 0;
         let mut pages = 0;
@@ -181,12 +194,12 @@ impl AttemptView<'_> {
                 Ok(None) => break,
                 Err(error) => {
                     // The scan failed, so remove it from the read set.
-                    self.attempt.scans.remove(place);
+                    self.attempt.replica.scans.remove(place);
                     return Err(self.refused(table, error));
                 }
             };
             let newest = page.rows.iter().map(Row::version).max().unwrap_or(0).max(page.last_removal);
-            if newest > self.attempt.clock {
+            if newest > self.attempt.replica.clock {
                 chases += 1;
                 if chases > MAX_READ_RETRIES {
                     return Err(self.attempt.mark_conflict(table.id(), None));
@@ -196,13 +209,14 @@ impl AttemptView<'_> {
             }
             scan = ahead;
             pages += 1;
-            self.attempt.scanned += if self.attempt.is_unlimited { 0 } else { page.rows.len() };
-            if self.attempt.scanned > SCANNED_MAX {
+            self.attempt.replica.scanned +=
+                if self.attempt.replica.is_unlimited { 0 } else { page.rows.len() };
+            if self.attempt.replica.scanned > SCANNED_MAX {
                 return Err(TableError::TooLarge(SCANNED_MAX));
             }
             let seen = page.rows.iter().map(|row| (row.key().into(), row.version()));
-            self.attempt.scans[place].seen.extend(seen);
-            page.rows.iter().for_each(|row| self.attempt.record_expiry(row));
+            self.attempt.replica.scans[place].seen.extend(seen);
+            page.rows.iter().for_each(|row| self.attempt.replica.record_expiry(row));
             if page.rows.iter().any(|row| visit(self, row) == Walk::Stop) && self.may_stop(table, span) {
                 self.narrow_scan_range(place, &scan, span);
                 break;
@@ -220,7 +234,7 @@ impl AttemptView<'_> {
     /// Narrows a scan's range in the read set to the part that has been read.
     fn narrow_scan_range(&mut self, place: usize, scan: &Scan, span: &Span) {
         let Some(rest) = scan.rest() else { return };
-        let read = &mut self.attempt.scans[place];
+        let read = &mut self.attempt.replica.scans[place].range;
         let walked = match rest {
             Bound::Excluded(stop) => Bound::Included(Box::from(stop)),
             Bound::Included(_) | Bound::Unbounded => return,
@@ -241,15 +255,15 @@ impl AttemptView<'_> {
         span: &Span,
     ) -> Result<(), TableError> {
         let Some(scan) = scan else {
-            let open = self.attempt.scans.remove(place);
+            let open = self.attempt.replica.scans.remove(place);
             let answer = self.revalidate();
-            self.attempt.scans.insert(place, open);
+            self.attempt.replica.scans.insert(place, open);
             return answer;
         };
-        let whole = (self.attempt.scans[place].from.clone(), self.attempt.scans[place].to.clone());
+        let whole = self.attempt.replica.scans[place].range.clone();
         self.narrow_scan_range(place, scan, span);
         self.revalidate()?;
-        (self.attempt.scans[place].from, self.attempt.scans[place].to) = whole;
+        self.attempt.replica.scans[place].range = whole;
         Ok(())
     }
 
@@ -264,11 +278,11 @@ impl AttemptView<'_> {
 
 impl View for AttemptView<'_> {
     fn set_unlimited(&mut self, is_unlimited: bool) {
-        self.attempt.is_unlimited = is_unlimited;
+        self.attempt.replica.is_unlimited = is_unlimited;
     }
 
     fn row(&mut self, table: &LocalTable, key: &[u8]) -> Result<Option<Row>, TableError> {
-        if let Some(snapshot) = &self.attempt.snapshot {
+        if let Some(snapshot) = &self.attempt.replica.snapshot {
             let row = self.store.get_at(table.copy(), key, snapshot);
             return row.map_err(|cause| self.refused(table, cause));
         }
@@ -289,11 +303,11 @@ impl View for AttemptView<'_> {
             }
             // Rows keep their versions when tables are swapped, so include the clock of the swap.
             let changed_at = row.as_ref().map_or(last_removal, Row::version).max(table.copy().swapped());
-            if changed_at <= self.attempt.clock {
+            if changed_at <= self.attempt.replica.clock {
                 if seen.is_none() {
                     self.attempt.overlay.note_read(table.id(), key, version);
                 }
-                row.iter().for_each(|row| self.attempt.record_expiry(row));
+                row.iter().for_each(|row| self.attempt.replica.record_expiry(row));
                 self.check_no_read_expired(table)?;
                 return Ok(row);
             }
@@ -308,7 +322,7 @@ impl View for AttemptView<'_> {
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
-        if let Some(snapshot) = &self.attempt.snapshot {
+        if let Some(snapshot) = &self.attempt.replica.snapshot {
             let mut scan = span.scan();
             loop {
                 match scan.next_page(self.store, table.copy(), Some(snapshot)) {

@@ -1,10 +1,9 @@
 //! Retry queues. Transactions that conflict repeatedly on the same rows queue for them, so that each commits
 //! in turn.
 //!
-//! The transaction at the head of a row's queue has the *turn*, which does not block writers that do not
-//! queue. A transaction that still conflicts during its turn *closes* its rows: until it commits or passes
-//! its deadline, every other writer of those rows must queue too. Turns on several rows are acquired in row
-//! order, which prevents deadlock. While no row is closed, the cost to a writer is one memory load.
+//! The first place in a row's queue does not block writers that do not queue, until its holder *closes* the row.
+//! Every other writer of that row must then queue too. Places are taken in row order, which prevents deadlock. While
+//! no row is closed, the cost to a writer is one memory load.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::Pin;
@@ -22,7 +21,7 @@ pub(crate) type ContestedRow = (TableId, Option<Box<[u8]>>);
 
 /// How long a non-transactional write waits for a transaction that blocks its row. The limit is needed
 /// because the transaction may itself be waiting for that write.
-const DEFAULT_WRITER_WAIT: Duration = Duration::from_secs(1);
+pub(super) const WRITER_WAIT: Duration = Duration::from_secs(1);
 
 /// Awaits `work` with a timeout. Outside a tokio runtime there is no timer, so it waits indefinitely.
 pub(super) async fn with_timeout<F: Future>(limit: Duration, work: F) -> Option<F::Output> {
@@ -54,10 +53,9 @@ struct RowQueue {
     blocked_for: Option<Duration>,
 }
 
-/// A transaction's turn: it is first in the queue of each of these rows. Dropping the turn removes it from
-/// those queues.
+/// The first place in the queue of each of these rows. Dropping it leaves those queues.
 #[derive(Default)]
-pub(crate) struct RetryTurn(Vec<QueueEntry>);
+pub(crate) struct Place(Vec<QueueEntry>);
 
 /// One waiter's entry in the queue of a row.
 struct QueueEntry {
@@ -88,15 +86,15 @@ impl RetryQueues {
     }
 
     /// How long a non-transactional write waits for these rows.
-    fn writer_wait_limit(&self, closed: &BTreeSet<ContestedRow>) -> Duration {
+    pub(super) fn writer_wait_limit(&self, closed: &BTreeSet<ContestedRow>) -> Duration {
         let rows = self.rows.lock();
-        closed.iter().filter_map(|row| rows.get(row)?.blocked_for).max().unwrap_or(DEFAULT_WRITER_WAIT)
+        closed.iter().filter_map(|row| rows.get(row)?.blocked_for).max().unwrap_or(WRITER_WAIT)
     }
 
     /// Waits until the caller is at the head of the queues of all these rows. The queues are first-in,
     /// first-out.
-    pub(crate) async fn take(self: &Arc<Self>, rows: &BTreeSet<ContestedRow>) -> RetryTurn {
-        let mut turn = RetryTurn::default();
+    pub(crate) async fn take(self: &Arc<Self>, rows: &BTreeSet<ContestedRow>) -> Place {
+        let mut turn = Place::default();
         for row in rows {
             let (mut place, queue) = self.enter(row);
             place.first = Some(Wait::Lock.during(std::pin::pin!(queue.lock_owned())).await);
@@ -144,13 +142,8 @@ impl RetryQueues {
     }
 }
 
-impl RetryTurn {
-    /// Closes these rows: all other writers must queue behind this transaction.
-    pub(crate) fn close(&mut self) {
-        self.block_writers_for(DEFAULT_WRITER_WAIT);
-    }
-
-    /// Like `close`, but non-transactional writes wait up to `limit`.
+impl Place {
+    /// Closes these rows. Writes that are not part of a closure wait for them up to `limit`.
     pub(super) fn block_writers_for(&mut self, limit: Duration) {
         for place in self.0.iter_mut().filter(|place| !place.closes) {
             place.closes = true;
@@ -202,8 +195,8 @@ mod tests {
         let rows = BTreeSet::from([row(1), row(2)]);
         let mut turn = retry_queues.take(&rows).await;
         assert!(!retry_queues.has_blocked_rows());
-        turn.close();
-        turn.close();
+        turn.block_writers_for(WRITER_WAIT);
+        turn.block_writers_for(WRITER_WAIT);
         let written = |key: &'static [u8]| retry_queues.blocked_among(&[(TableId(1), Some(key))]);
         assert_eq!((written(&[1]), written(&[3])), (BTreeSet::from([row(1)]), BTreeSet::new()));
         assert_eq!(retry_queues.blocked_among(&[(TableId(1), None)]), rows);

@@ -35,6 +35,11 @@ impl RetryTime {
         self.used_ms = elapsed_ms.saturating_sub(self.excused_ms);
     }
 
+    /// Leaves some of the time since the first conflict uncounted.
+    pub(super) fn excuse(&mut self, duration_ms: u64) {
+        self.first_ms = self.first_ms.map(|first_ms| first_ms + duration_ms);
+    }
+
     /// The time used up to the last conflict.
     pub(super) fn used_ms(&self) -> u64 {
         self.used_ms

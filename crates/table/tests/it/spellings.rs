@@ -107,8 +107,11 @@ fn queued_behind(catalog: &Catalog, table: &Table, writes: &[Record], read: &Rea
         Read::Select(query) => Search::Select(query.clone()),
         _ => return None,
     };
-    let ops = writes.iter().map(|record| put(table, record)).collect();
-    let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
+    let mut attempt = mnemon_table::Attempt::default();
+    attempt.defer(writes.iter().map(|record| put(table, record)));
+    attempt.defer([TableOp { table: table.id(), op: Op::Count }]);
+    attempt.keep_state_before();
+    let applied = attempt.commit(catalog, Vec::new()).ready().unwrap().unwrap();
     Some(match search.run_in_commit(table, &applied.before.unwrap(), writes.len()) {
         Ok(found) => Answer::Records(found.iter().map(|object| object.to_record().unwrap()).collect()),
         Err(refused) => Answer::Refused(refused),

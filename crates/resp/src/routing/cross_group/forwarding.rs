@@ -6,7 +6,9 @@
 
 use std::sync::Arc;
 
-use mnemon_table::cross_group::{CrossGroupAttempt, catch_up_with};
+use mnemon_store::Check;
+use mnemon_table::Attempt;
+use mnemon_table::cross_group::{Groups, catch_up_with};
 use mnemon_table::router::{Address, Outcome};
 
 use super::{Blamed, Executed, Replies};
@@ -20,7 +22,7 @@ use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::call::CommandCall;
 use crate::routing::transaction::elements;
 use crate::routing::{Caller, RoutedTransaction, Tokens, with_script_source};
-use crate::script::cross_group_rows::Interruption;
+use crate::script::fetching::Interruption;
 use crate::script::sequence::is_sequence;
 use crate::script::workspace::STORED_REPLY_BYTES;
 use crate::session::TrackedCall;
@@ -37,7 +39,7 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footprint) -> Option<Replies> {
     let (host, commands) = (&transaction.caller.host, &transaction.commands);
     let bytes: usize = commands.iter().map(|(_, args, _)| args.as_args().extent()).sum();
-    let may_forward = host.catalog.has_batches() && !host.is_over_memory() && bytes <= REQUEST_BYTES_MAX;
+    let may_forward = !host.is_over_memory() && bytes <= REQUEST_BYTES_MAX;
     let contended = host.batches.contended_place(footprint).filter(|_| may_forward)?;
     let caller = Caller { database: footprint.database(), ..transaction.caller.clone() };
     let mut answer = send(&caller, footprint, commands.iter().map(|(_, args, _)| args.clone())).await?;
@@ -119,31 +121,29 @@ fn needs_source(command: &Command, args: Args<'_>) -> bool {
     command.name.starts_with("evalsha") && !is_sequence(args)
 }
 
-/// Completes the replies of the forwarded transactions in an attempt, and stores them in its commit.
+/// Completes the replies of the forwarded transactions in an attempt, and returns the checks that store them in its commit.
 ///
 /// # Errors
 /// A transaction whose reply is too large.
 pub(super) fn add_receipts(
     all: &[Arc<RoutedTransaction>],
     executed: &mut [Executed],
-    attempt: &mut CrossGroupAttempt,
-) -> Result<(), Blamed<Interruption>> {
+    attempt: &Attempt<'_>,
+) -> Result<Vec<Check<'static>>, Blamed<Interruption>> {
+    let mut receipts = Vec::new();
     for (index, (transaction, (answers, messages))) in all.iter().zip(executed).enumerate() {
         let (Some(call), version) = (transaction.tracked, transaction.caller.version) else { continue };
-        let groups = attempt.groups().into_iter().map(|group| Reply::Int(group.into()));
+        let groups =
+            attempt.groups().into_iter().flat_map(Groups::numbers).map(|group| Reply::Int(group.into()));
         answers.insert(0, Reply::Array(groups.collect()).into());
         let reply = Answer::All(answers.clone()).to_bytes(version);
         if reply.len() > STORED_REPLY_BYTES {
             return Err((Some(index), Interruption::TooLarge));
         }
         // A transaction without effects can be repeated.
-        if attempt.has_writes() || !messages.is_empty() {
-            attempt.leave_receipt(call.check_with_reply(
-                &Answer::Encoded(reply),
-                version,
-                STORED_REPLY_BYTES,
-            ));
+        if attempt.has_ops() || !messages.is_empty() {
+            receipts.push(call.check_with_reply(&Answer::Encoded(reply), version, STORED_REPLY_BYTES));
         }
     }
-    Ok(())
+    Ok(receipts)
 }

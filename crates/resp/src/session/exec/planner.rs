@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mnemon_store::receipts::Receipt;
-use mnemon_store::{Applied, Check, CommitResult, Op, TableId, TableOp};
-use mnemon_table::{Table, TableError, epoch_checks};
+use mnemon_store::{CommitResult, Op, TableId, TableOp};
+use mnemon_table::{Attempt, Committing, Rejection, Table, TableError, Turn, epoch_checks};
 
 use super::Queue;
-use super::guarded_reads::GuardedReads;
 use crate::answer::Answer;
 use crate::command::{FinishMany, FinishOne, FinishRead, Plan, Request, Run, TableKey, Target, connection};
 use crate::error_reply;
@@ -19,9 +18,6 @@ use crate::session::guard::{self, Decider};
 use crate::session::waiting::blocking_timeout;
 use crate::session::watching::Watches;
 use crate::session::{Session, TrackedCall, context};
-
-/// The result of submitting a transaction.
-type Submitted = CommitResult<Result<Applied, TableError>>;
 
 /// The state needed to build a planned command's reply.
 pub(super) enum PlannedReply {
@@ -36,21 +32,19 @@ pub(super) enum PlannedReply {
 }
 
 /// A transaction whose commands are planned.
-#[derive(Default)]
 struct Planned<'q> {
     pieces: Vec<PlannedReply>,
-    ops: Vec<TableOp<'q>>,
-    reads: GuardedReads<'q>,
-    /// Set if a command could not be planned because its table is unavailable.
+    attempt: Attempt<'q>,
+    /// Set if a command could not be planned because its table or its rows are unavailable.
     unavailable: Option<TableError>,
 }
 
 /// A transaction that was planned and submitted.
-pub(super) struct Attempt {
+pub(super) struct Submitted {
     pub(super) pieces: Vec<PlannedReply>,
     /// Whether some commands read rows. If only those rows have changed, the transaction is planned again.
     pub(super) is_guarded: bool,
-    pub(super) submitted: Submitted,
+    pub(super) committing: Committing,
 }
 
 /// The session state that planning needs.
@@ -64,64 +58,46 @@ pub(super) struct Planner<'s> {
 
 impl Planner<'_> {
     /// Plans all commands against the current rows and submits them.
-    pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
+    pub(super) fn submit(self, queue: &Queue, watches: &Watches, turn: Turn) -> Submitted {
         let epoch = self.host.catalog.schema_epoch();
-        let Planned { pieces, mut ops, reads, unavailable } = self.plan_all(queue, GuardedReads::default());
-        let read = match unavailable.map_or_else(|| reads.into_checks(), Err) {
-            Ok(read) => read,
-            Err(error) => {
-                return Attempt { pieces, is_guarded: false, submitted: CommitResult::Ready(Err(error)) };
-            }
-        };
-        let is_guarded = !read.is_empty();
+        let Planned { pieces, mut attempt, unavailable } = self.plan_all(queue, Attempt::new(turn));
+        if let Some(cause) = unavailable {
+            return Submitted {
+                pieces,
+                is_guarded: false,
+                committing: CommitResult::Ready(Err(Rejection::failed(cause))),
+            };
+        }
+        let (ops, is_guarded) = (attempt.ops(), attempt.has_reads());
         let request = self.tracked.filter(|_| ops.iter().any(|op| !op.op.is_read())).map(TrackedCall::check);
-        let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).chain(request).collect();
+        let checks = watches.checks().chain(epoch_checks(epoch, ops)).chain(request).collect();
         let queried: BTreeSet<TableId> = pieces.iter().filter_map(PlannedReply::queried_table).collect();
-        let has_queries = !queried.is_empty();
-        let submitted = if has_queries {
-            // A commit goes to the replication group of the tables in its operations, and its snapshot covers
-            // only that group. Add a `Count` for each queried table so that the snapshot includes it. These
-            // operations come last, so their outcomes are not used for any reply.
-            ops.extend(queried.into_iter().map(|table| TableOp { table, op: Op::Count }));
-            self.host.catalog.submit_around(checks, ops)
-        } else if is_guarded {
-            // Submit without queuing behind other commits, because the rows that were read could change in
-            // the meantime.
-            self.host.catalog.submit_at_once(checks, ops)
-        } else {
-            self.submit(checks, ops)
-        };
-        Attempt { pieces, is_guarded, submitted: submitted.applied() }
+        if !queried.is_empty() {
+            // The state before a commit covers only the group of its operations. These come last, so no reply uses
+            // their outcomes.
+            attempt.defer(queried.into_iter().map(|table| TableOp { table, op: Op::Count }));
+            attempt.keep_state_before();
+        }
+        // No read barrier has preceded the reads.
+        attempt.validate_every_read();
+        Submitted { pieces, is_guarded, committing: attempt.commit(&self.host.catalog, checks).applied() }
     }
 
     /// Plans the commands as they were planned for a receipt's commit. Returns `None` if they need other rows.
     pub(super) fn plan_again(self, queue: &Queue, receipt: &Receipt) -> Option<Vec<PlannedReply>> {
-        let Planned { pieces, ops, reads, unavailable } = self.plan_all(queue, GuardedReads::before(receipt));
-        (unavailable.is_none() && is_complete(reads, &pieces) && ops.len() == receipt.outcomes.len())
-            .then_some(pieces)
+        let (pieces, ops) = self.plan_all(queue, Attempt::before(receipt)).without_rows()?;
+        (ops.len() == receipt.outcomes.len()).then_some(pieces)
     }
 
     /// Plans commands that need no rows for that. Returns `None` if one does, or if its table is unavailable.
     pub(super) fn plan_without_rows(self, queue: &Queue) -> Option<(Vec<PlannedReply>, Vec<TableOp<'_>>)> {
-        let Planned { pieces, ops, reads, unavailable } = self.plan_all(queue, GuardedReads::default());
-        (unavailable.is_none() && is_complete(reads, &pieces)).then_some((pieces, ops))
+        self.plan_all(queue, Attempt::default()).without_rows()
     }
 
-    fn submit(self, checks: Vec<Check<'_>>, ops: Vec<TableOp<'_>>) -> Submitted {
-        if checks.is_empty() && ops.is_empty() {
-            return CommitResult::Ready(Ok(Applied::default()));
-        }
-        self.host.catalog.submit(checks, ops)
-    }
-
-    /// Checks whether the watched keys are unchanged.
-    pub(super) fn hold(self, watches: &Watches) -> Submitted {
-        self.submit(watches.checks().collect(), Vec::new())
-    }
-
-    fn plan_all<'q>(self, queue: &'q Queue, reads: GuardedReads<'q>) -> Planned<'q> {
+    fn plan_all<'q>(self, queue: &'q Queue, attempt: Attempt<'q>) -> Planned<'q> {
         let mut database = self.database.clone();
-        let mut planned = Planned { reads, ..Planned::default() };
+        let mut planned =
+            Planned { pieces: Vec::with_capacity(queue.commands.len()), attempt, unavailable: None };
         for (command, args) in &queue.commands {
             let args = args.as_args();
             let piece = match command.run {
@@ -176,16 +152,16 @@ impl Planner<'_> {
             Plan::Answered(answer) => PlannedReply::Answered(answer),
             Plan::One(target, op, finish) => {
                 let table = table_of(target);
-                planned.ops.push(TableOp { table: table.id(), op });
+                planned.attempt.defer([TableOp { table: table.id(), op }]);
                 PlannedReply::One(table, finish)
             }
             Plan::Many(target, ops, finish) => {
                 let count = ops.len();
-                planned.ops.extend(ops);
+                planned.attempt.defer(ops);
                 PlannedReply::Many(table_of(target), count, finish)
             }
             Plan::Read(key, finish) => {
-                planned.ops.push(TableOp { table: database.id(), op: Op::Get { key: key.into() } });
+                planned.attempt.defer([TableOp { table: database.id(), op: Op::Get { key: key.into() } }]);
                 PlannedReply::Read(finish)
             }
             Plan::Guarded(keys, decide) => self.plan_guarded(
@@ -198,9 +174,10 @@ impl Planner<'_> {
             Plan::Across(places, decide) => {
                 self.plan_guarded(planned, database, places, Decider::Across(decide), args)
             }
-            Plan::Query(request) => {
-                PlannedReply::Query(Box::new(request.within(&self.host.bounds())), planned.ops.len())
-            }
+            Plan::Query(request) => PlannedReply::Query(
+                Box::new(request.within(&self.host.bounds())),
+                planned.attempt.ops().len(),
+            ),
         }
     }
 
@@ -214,22 +191,26 @@ impl Planner<'_> {
         decider: Decider,
         args: Args<'q>,
     ) -> PlannedReply {
-        let rows = planned.reads.rows(&self.host.catalog, &places, &planned.ops, database.now_ms());
-        match decider.decide(database, &places, args, &rows) {
-            Err(answer) => PlannedReply::Answered(answer),
-            Ok((ops, finish)) => {
-                let count = ops.len();
-                planned.ops.extend(ops);
-                PlannedReply::Many(database.clone(), count, finish)
+        let attempt = &mut planned.attempt;
+        let earlier = attempt.ops().len();
+        match decider.decide(attempt, (&self.host.catalog, database), &places, args) {
+            Ok(Ok(finish)) => PlannedReply::Many(database.clone(), attempt.ops().len() - earlier, finish),
+            Ok(Err(answer)) => PlannedReply::Answered(answer),
+            Err(cause) => {
+                planned.unavailable.get_or_insert(cause);
+                PlannedReply::Answered(Answer::NULL)
             }
         }
     }
 }
 
-/// Whether the replies follow from the outcomes alone.
-fn is_complete(reads: GuardedReads<'_>, pieces: &[PlannedReply]) -> bool {
-    reads.into_checks().is_ok_and(|checks| checks.is_empty())
-        && pieces.iter().all(|piece| piece.queried_table().is_none())
+impl<'q> Planned<'q> {
+    /// The replies and the operations, if the former follow from the outcomes of the latter alone.
+    fn without_rows(self) -> Option<(Vec<PlannedReply>, Vec<TableOp<'q>>)> {
+        let has_queries = self.pieces.iter().any(|piece| piece.queried_table().is_some());
+        (self.unavailable.is_none() && !self.attempt.has_reads() && !has_queries)
+            .then(|| (self.pieces, self.attempt.into_ops()))
+    }
 }
 
 impl PlannedReply {

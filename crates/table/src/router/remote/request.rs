@@ -76,7 +76,7 @@ pub(crate) enum Request {
     AwaitElement {
         session: u64,
     },
-    /// One step of a transaction: see `transaction/remote.rs`.
+    /// One step of a transaction: see `transaction/closure/sessions.rs`.
     Transaction(TransactionStep),
     /// Resets a session's idle time.
     KeepAlive {
@@ -296,6 +296,12 @@ pub(crate) enum Reply {
     Advanced(Box<Reply>),
     /// An encoded [`mnemon_store::Commit`].
     Commit(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// The reply to a search of a transaction, with what it has read: see `cross_group/groups/scans.rs`.
+    Searched {
+        reply: Box<Reply>,
+        #[serde(with = "serde_bytes")]
+        reads: Vec<u8>,
+    },
 }
 
 /// The wire form of [`TableInfo`].
@@ -332,7 +338,9 @@ impl Reply {
     /// Whether the reply has records, which only their schema can decode.
     pub(super) fn has_records(&self) -> bool {
         match self {
-            Self::Session { reply, .. } | Self::Advanced(reply) => reply.has_records(),
+            Self::Session { reply, .. } | Self::Advanced(reply) | Self::Searched { reply, .. } => {
+                reply.has_records()
+            }
             other => matches!(other, Self::Records(_) | Self::Events(_)),
         }
     }
@@ -340,7 +348,9 @@ impl Reply {
     /// The size of the records.
     pub(super) fn record_bytes(&self) -> usize {
         match self {
-            Self::Session { reply, .. } | Self::Advanced(reply) => reply.record_bytes(),
+            Self::Session { reply, .. } | Self::Advanced(reply) | Self::Searched { reply, .. } => {
+                reply.record_bytes()
+            }
             Self::Records(records) => records.iter().map(|(_, record)| record.as_bytes().len()).sum(),
             _ => 0,
         }
@@ -349,7 +359,9 @@ impl Reply {
     /// Adds to the versions of the records. Version 0 stays, because it marks a transaction's own write.
     pub(crate) fn offset_versions(&mut self, offset: u64) {
         match self {
-            Self::Session { reply, .. } | Self::Advanced(reply) => reply.offset_versions(offset),
+            Self::Session { reply, .. } | Self::Advanced(reply) | Self::Searched { reply, .. } => {
+                reply.offset_versions(offset)
+            }
             Self::Records(records) if offset > 0 => {
                 records
                     .iter_mut()

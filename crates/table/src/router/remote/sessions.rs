@@ -137,13 +137,12 @@ pub(crate) struct RemoteSession {
     table: Arc<Table>,
     holder: Holder,
     pub(crate) id: u64,
-    is_open: bool,
     keep_alive_task: Option<JoinHandle<()>>,
 }
 
 impl RemoteSession {
     pub(crate) fn new(table: &TableVersion, holder: Holder, id: u64) -> Self {
-        Self { table: table.owner(), holder, id, is_open: true, keep_alive_task: None }
+        Self { table: table.owner(), holder, id, keep_alive_task: None }
     }
 
     /// Sends a request that opens a session to one partition. Returns the session and the request's own reply.
@@ -182,12 +181,6 @@ impl RemoteSession {
         let asked = self.table.ask_holder(self.holder.to.clone(), Some(self.node()), request);
         Box::pin(async move { Ok(asked.await?.1) })
     }
-
-    /// Sends a request that ends the session.
-    pub(crate) fn finish(mut self, request: Request) -> Boxed<'static, Reply> {
-        self.is_open = false;
-        self.ask(request)
-    }
 }
 
 impl Drop for RemoteSession {
@@ -195,7 +188,7 @@ impl Drop for RemoteSession {
         if let Some(task) = &self.keep_alive_task {
             task.abort();
         }
-        if !self.is_open || self.table.router.sessions.close(self.id) {
+        if self.table.router.sessions.close(self.id) {
             return;
         }
         // If the request cannot be delivered, the session is closed after its idle limit.

@@ -10,10 +10,9 @@ use mnemon_store::{Group, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::contention::RowLock;
-use super::point_reads::{DatedRow, Target};
-use super::rows::{FoundRows, WantedRows};
-use super::validation::ReadSet;
+use super::row_lock::RowLock;
+use super::rows::{DatedRow, FoundRows, Target, WantedRows};
+use super::validation::{ReadSet, UnchangedRange};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
@@ -35,6 +34,8 @@ pub(super) enum Request {
     ReadRow(Destination, ByteBuf),
     /// Needs no read barrier, because the commit checks the reply.
     Locate(Vec<Destination>),
+    /// Like `Validate`, with scans. Needs format level 19.
+    ValidateScans(ReadSet, Vec<UnchangedRange>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,7 +58,7 @@ impl Request {
             Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
             Self::ReadRow(to, _) => vec![to],
             Self::Locate(all) => all.iter().collect(),
-            Self::Step(_) | Self::Validate(_) | Self::Receipt(_) => Vec::new(),
+            Self::Step(_) | Self::Validate(_) | Self::ValidateScans(..) | Self::Receipt(_) => Vec::new(),
         }
     }
 }
@@ -164,6 +165,13 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
         }
         Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
         Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
+        Request::ValidateScans(reads, scans) => {
+            reads.validate(group).await?;
+            for scan in scans {
+                scan.validate(group.store()).await?;
+            }
+            Ok(Reply::Flag(true))
+        }
         Request::ReadRow(_, key) => {
             group.read().await?;
             DatedRow::read(group, &tables[0], key).await.map(Reply::Row)

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon_control::FormatLevel;
 use mnemon_store::receipts::{ReplySource, RequestId};
 use mnemon_store::two_phase::Groups;
 use mnemon_store::{Check, Commit};
@@ -39,9 +38,6 @@ pub enum CommitOutcome {
 impl CommitId {
     /// The groups of these tables that keep receipts, in ascending order.
     pub fn groups_of<'t>(catalog: &Catalog, tables: impl IntoIterator<Item = &'t Table>) -> Groups {
-        if !catalog.router.has_level(FormatLevel::COMMIT_IDS) {
-            return Groups::new();
-        }
         let (directory, destinations) =
             (catalog.directory(), tables.into_iter().flat_map(|of| of.destinations()));
         let mut groups = Groups::from_iter(destinations.filter_map(|to| directory.raft_group(&to)));

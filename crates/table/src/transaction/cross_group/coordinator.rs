@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::call::{Request, usable_replica};
 use super::commit_id::CommitId;
-use super::contention::RowLock;
+use super::row_lock::RowLock;
 use super::tracking::{Slots, TrackedMessage};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
@@ -181,12 +181,19 @@ impl Coordinator {
         async move { Wait::Leader.during(result).await.unwrap_or_else(stopped) }
     }
 
-    /// Like `commit`, for a commit on this node's replica of one group. Returns `None` if the tables are not in a
+    /// Like `commit_with_results`, for a commit that was prepared on this node's replica. Returns `None` if the tables are not in a
     /// Raft group, or if their replica coordinates the commit itself.
-    pub(crate) fn commit_local(self, commit: &Commit<'_>) -> Option<Boxed<'static, ()>> {
+    pub(crate) fn commit_local(self, commit: &Commit<'_>) -> Option<Boxed<'static, Applied>> {
         let replica = self.catalog.replica_for(commit).ok()?.filter(|replica| !replica.answers_at_once())?;
         self.catalog.unique_partition(replica.store(), commit).is_none().then_some(())?;
-        Some(self.commit(with_definitions(commit.clone(), replica.store()).ok()?))
+        let mut commit = with_definitions(commit.clone(), replica.store()).ok()?;
+        for check in commit.checks.extract_if(.., |check| matches!(check, Check::SchemaEpoch { .. })) {
+            // Only this node can evaluate an epoch. From here on, the definition protects the table.
+            if let Check::SchemaEpoch { table, epoch } = check {
+                replica.store().check_epoch(table, epoch).ok()?;
+            }
+        }
+        Some(self.commit_with_results(commit))
     }
 
     async fn run(

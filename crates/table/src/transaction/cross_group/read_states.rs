@@ -14,6 +14,7 @@ use serde_bytes::ByteBuf;
 
 use super::call;
 use super::coordinator::before_decision;
+use super::groups::search_here;
 use super::rows::WantedRows;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
@@ -37,15 +38,15 @@ pub(crate) enum ReadState {
     UnchangedSince(TableId, u64),
     /// The current rows after the operations of an encoded commit.
     After(ByteBuf),
+    /// Like `After`, for an attempt that has no lock. The reply is [`Reply::Searched`]. Needs format level 19.
+    InAttempt { writes: ByteBuf, clock: Option<u64> },
 }
 
 impl TableVersion {
     /// The catalog, if this is a strong table whose partitions can be used atomically only with two-phase commit.
     pub(crate) fn cross_group_catalog(&self) -> Option<Arc<Catalog>> {
         self.partitions().filter(|of| of.names().len() > 1)?;
-        self.router.catalog().filter(|catalog| {
-            catalog.has_two_phase_commit() && catalog.directory().is_transactional(&self.name())
-        })
+        self.router.catalog().filter(|catalog| catalog.directory().is_transactional(&self.name()))
     }
 
     /// Runs a search wherever the table's rows are.
@@ -166,7 +167,10 @@ impl LocalTable {
                 self.row_barrier(None).await?;
                 read.run(&mut UnchangedView { clock }, self)
             }
-            (ReadState::UnchangedSince(..), _) => Err(TableError::Conflict),
+            (ReadState::InAttempt { writes, clock }, Some(read)) => {
+                search_here(self, read, writes, *clock).await
+            }
+            (ReadState::UnchangedSince(..) | ReadState::InAttempt { .. }, _) => Err(TableError::Conflict),
             (ReadState::After(writes), Some(read)) => {
                 let (overlay, snapshot) = (self.overlay_of(writes).await?, self.snapshot()?);
                 read.run(&mut MidCommit::over(self, &snapshot, overlay), self)

@@ -9,9 +9,9 @@ use mnemon_store::{Snapshot, Store, StoreError, TableId};
 use mnemon_term::Term;
 use tokio::time::timeout;
 
-use super::contention::RowLock;
 use super::coordinator::{Coordinator, RESOLVE_WITHIN};
 use super::recovery::LOCK_WAIT;
+use super::row_lock::RowLock;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::local::LocalTable;

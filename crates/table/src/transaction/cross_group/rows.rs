@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Check, Group, Row, StoreError, TableId, row_image};
+use mnemon_store::{Check, Expiry, Group, Op, Row, StoreError, TableId, When, row_image};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
@@ -11,6 +11,7 @@ use crate::local::LocalTable;
 use crate::router::Destination;
 use crate::schema::AccessMode;
 use crate::table::Table;
+use crate::table_version::TableVersion;
 
 /// The size above which it is cheaper to send a command to a collection than to fetch it.
 const LARGE_COLLECTION_BYTES: usize = 16 << 10;
@@ -28,6 +29,21 @@ pub enum Extent {
     Small,
     /// Its value.
     Whole,
+}
+
+impl Extent {
+    /// How much of its row a command's write needs.
+    #[must_use]
+    pub fn of_write(table: &TableVersion, op: &Op<'_>) -> Self {
+        let replaces = match op {
+            Op::Put { when, over_bytes_only, expiry, .. } => {
+                *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep
+            }
+            Op::PutCollection { expiry, .. } => *expiry != Expiry::Keep,
+            _ => false,
+        };
+        if replaces && table.is_database() { Self::Location } else { Self::Whole }
+    }
 }
 
 /// Keys of one table or partition.
@@ -64,6 +80,60 @@ impl Piece {
     pub(super) fn checks<'c>(&self) -> [Check<'c>; 2] {
         let Self { table, digest, swapped, .. } = *self;
         [Check::Definition { table, digest }, Check::Swapped { table, clock: swapped }]
+    }
+}
+
+/// The identity of a table or partition, and the settings that a write to it depends on.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Target {
+    pub(super) piece: Piece,
+    /// Distinguishes the table from an earlier one with the same name.
+    pub(super) placeholder: Option<TableId>,
+    pub(super) ttl_ms: Option<u64>,
+}
+
+impl Target {
+    pub(super) fn of(table: &Table) -> Result<Self, StoreError> {
+        let table = table.first_version().here().ok_or(StoreError::Closed)?;
+        let placeholder =
+            table.router.catalog().and_then(|catalog| catalog.directory().placeholder_of(table));
+        let target = Self { piece: Piece::of(table), placeholder, ttl_ms: table.schema().ttl_ms() };
+        // The rows may be outdated already, or have a mixture of two schemas.
+        if table.is_write_locked() { Err(StoreError::WriteLocked(table.id())) } else { Ok(target) }
+    }
+}
+
+/// The reply to a closure's read of one key.
+#[derive(Serialize, Deserialize)]
+pub(super) struct DatedRow {
+    pub(super) target: Target,
+    pub(super) row: Found,
+    /// A commit clock since which the key has not changed.
+    pub(super) changed_at: u64,
+    /// The group's commit clock before the read.
+    pub(super) clock: u64,
+    pub(super) now_ms: u64,
+}
+
+impl DatedRow {
+    /// Call this after a read barrier.
+    pub(super) async fn read(group: &dyn Group, table: &Table, key: &[u8]) -> Result<Self, StoreError> {
+        let (store, rows) = (group.store(), table.first_version().here().ok_or(StoreError::Closed)?);
+        // The clock comes first, because a commit up to it may depend on a transaction that is prepared to write the key.
+        let (clock, shape) = (store.clock(), rows.shape());
+        await_writers(store, &[(rows.id(), Some(key))]).await?;
+        let (row, last_removal) = store.get_versioned(rows.copy(), key)?;
+        let (target, changed_at) = (Target::of(table)?, row.as_ref().map_or(last_removal, Row::version));
+        if shape % 2 == 1 || rows.shape() != shape {
+            return Err(StoreError::WriteLocked(rows.id()));
+        }
+        Ok(Self {
+            target,
+            row: row.map_or(Found::Absent, Found::Row),
+            changed_at,
+            clock,
+            now_ms: store.now_ms(),
+        })
     }
 }
 
@@ -113,6 +183,16 @@ impl FoundRows {
 }
 
 impl Found {
+    /// The version of the row, unless it was omitted.
+    pub(super) fn version(&self) -> Option<u64> {
+        match self {
+            Self::Absent => Some(0),
+            Self::Row(row) => Some(row.read_version()),
+            Self::Large { version, .. } => Some(*version),
+            Self::Omitted => None,
+        }
+    }
+
     /// `used` is the size of the reply so far.
     fn new(row: Option<Row>, extent: Extent, used: &mut usize) -> Self {
         let Some(row) = row else { return Self::Absent };

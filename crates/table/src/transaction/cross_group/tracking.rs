@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::FormatLevel;
 use mnemon_store::receipts::{ReplySource, RequestId};
 use mnemon_store::{Check, Commit, StoreError};
 use parking_lot::Mutex;
@@ -82,12 +81,6 @@ impl Drop for TrackedMessage {
 }
 
 impl Catalog {
-    /// Whether all nodes of the cluster support several receipts in one commit.
-    #[must_use]
-    pub fn has_batches(&self) -> bool {
-        self.router.has_level(FormatLevel::BATCHES)
-    }
-
     /// Starts tracking a message that is about to be sent to a replica. Returns `None` if the group keeps no receipts.
     #[must_use]
     pub fn track_message(&self, group: u32) -> Option<TrackedMessage> {

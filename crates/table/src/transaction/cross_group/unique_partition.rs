@@ -1,5 +1,5 @@
 //! The replica of a partition that has a unique index. It runs each write as a transaction that claims its values
-//! (`attempt/unique_values.rs`), so that no caller has to know about the other partitions.
+//! (`groups/unique_values.rs`), so that no caller has to know about the other partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,16 +8,17 @@ use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
     SchemaChange, Store, StoreError, TableId, TableReplica,
 };
-use tokio::time::Instant;
 
-use super::contention::{Contention, RowLock};
 use super::coordinator::{Coordinator, with_definitions};
+use super::row_lock::RowLock;
 use crate::catalog::Catalog;
 use crate::directory::table_of_partition;
 use crate::error::TableError;
 use crate::router::Router;
 use crate::schema::Schema;
 use crate::table::Table;
+use crate::transaction::retry::{Again, Rejection, Retried, Stop, retry};
+use crate::transaction::turn::{Turn, UsedRows};
 
 /// Its commits start when they are awaited, so they cannot be pipelined.
 #[derive(Clone)]
@@ -75,22 +76,8 @@ impl UniquePartition {
         let catalog = self.router.catalog().ok_or(StoreError::Closed)?;
         // The group does not see the lease, so the partition stays locked from its check until the commit.
         commit.checks.extend(lease.map(|_| Check::Locked { table: self.id }));
-        let (mut contention, began) = (Contention::default(), Instant::now());
-        loop {
-            self.group.read().await?;
-            let checked = self.checked(&commit)?;
-            lease.map_or(Ok(()), Lease::check)?;
-            let mut values = Vec::new();
-            let cause = match self.attempt(&catalog, checked, &mut contention, &mut values).await {
-                Ok(applied) => return Ok(applied),
-                Err(cause) => cause,
-            };
-            let mut rows =
-                Vec::from_iter(commit.ops.iter().map(|op| (op.table, op.op.key().map(Into::into))));
-            rows.extend(lease.map(|_| (self.id, None)));
-            contention.record(catalog.row_locks(&rows).into_iter().chain(values));
-            contention.await_retry(&catalog, cause, began).await.map_err(|cause| self.store_error(cause))?;
-        }
+        let claiming = Claiming { partition: self, catalog: &catalog, commit, lease };
+        retry(&catalog, Turn::default(), claiming).await.map_err(|cause| self.store_error(cause))?
     }
 
     /// Evaluates the caller's own checks, for which a retry is pointless, and replaces those that only this node can
@@ -120,9 +107,12 @@ impl UniquePartition {
         &self,
         catalog: &Arc<Catalog>,
         mut commit: Commit<'_>,
-        contention: &mut Contention,
+        locks: Option<Coordinator>,
         values: &mut Vec<RowLock>,
-    ) -> Result<Applied, TableError> {
+    ) -> Result<Applied, Stop> {
+        if locks.is_none() && commit.checks.iter().any(|check| matches!(check, Check::Locked { .. })) {
+            return Err(Again::Unlocked.into());
+        }
         let whole = |table: Arc<Table>| table_of_partition(&table.name()).map(str::to_owned);
         let tables: BTreeSet<_> = commit
             .tables()
@@ -130,7 +120,7 @@ impl UniquePartition {
             .filter_map(|id| whole(catalog.directory().table_with_id(id)?))
             .collect();
         let tables = tables.iter().map(|name| catalog.get(name)).collect::<Result<Vec<_>, _>>()?;
-        let coordinator = contention.take_locks().unwrap_or_else(|| Coordinator::new(catalog.clone()));
+        let coordinator = locks.unwrap_or_else(|| Coordinator::new(catalog.clone()));
         let coordinator = coordinator.claim_unique_values(tables, &mut commit, values).await?;
         let is_written =
             commit.ops.iter().any(|op| op.table == self.id && !op.op.is_read() && op.op.key().is_some());
@@ -141,9 +131,9 @@ impl UniquePartition {
                 .any(|check| matches!(check, Check::Unused { table, .. } if *table == self.id))
         {
             // This node's view of the layout is changing.
-            return Err(TableError::Transforming(self.schema.name().to_owned()));
+            return Err(Again::Relocated(self.schema.name().to_owned()).into());
         }
-        coordinator.commit_with_results(commit).await
+        Ok(coordinator.commit_with_results(commit).await?)
     }
 
     fn store_error(&self, error: TableError) -> StoreError {
@@ -156,7 +146,7 @@ impl UniquePartition {
             TableError::Duplicate { table, index } if let Some(error) = self.duplicate(&table, &index) => {
                 error
             }
-            TableError::Transforming(_) | TableError::NoTable(_) => StoreError::WriteLocked(self.id),
+            TableError::NoTable(_) => StoreError::WriteLocked(self.id),
             other => StoreError::NoQuorum(format!(
                 "cannot check the unique indexes of the other partitions: {other}"
             )),
@@ -168,6 +158,37 @@ impl UniquePartition {
         let is_part = |of: &Arc<Table>| of.name() == table || table_of_partition(&of.name()) == Some(table);
         let part = self.router.catalog()?.directory().tables().into_iter().find(is_part)?;
         Some(StoreError::Duplicate { table: part.id(), index: part.schema().index_named(index)?.clone() })
+    }
+}
+
+/// A commit that claims its values.
+struct Claiming<'c> {
+    partition: &'c UniquePartition,
+    catalog: &'c Arc<Catalog>,
+    commit: Commit<'c>,
+    lease: Option<&'c Lease>,
+}
+
+impl Retried for Claiming<'_> {
+    type Output = Result<Applied, StoreError>;
+
+    async fn attempt(&mut self, mut turn: Turn) -> Result<Self::Output, Rejection> {
+        let Self { partition, catalog, commit, lease } = &*self;
+        let checked = partition.group.read().await.and_then(|()| partition.checked(commit));
+        let checked = match checked.and_then(|checked| lease.map_or(Ok(()), Lease::check).map(|()| checked)) {
+            Ok(checked) => checked,
+            Err(cause) => return Ok(Err(cause)),
+        };
+        let mut fetched = Vec::new();
+        let stop = match partition.attempt(catalog, checked, turn.take_locks(), &mut fetched).await {
+            Ok(applied) => return Ok(Ok(applied)),
+            Err(stop) => stop,
+        };
+        let mut rows = Vec::from_iter(commit.ops.iter().map(|op| (op.table, op.op.key().map(Into::into))));
+        rows.extend(lease.map(|_| (partition.id, None)));
+        fetched.extend(catalog.row_locks(&rows));
+        // It does not queue on this node, where its caller may be first in the same queues.
+        Err(turn.reject(stop, UsedRows { here: Vec::new(), fetched }))
     }
 }
 

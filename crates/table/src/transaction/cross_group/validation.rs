@@ -1,7 +1,7 @@
-//! Validates the reads of a transaction that writes nothing. This needs a read barrier in each group, but no locks.
+//! Validates the reads of an attempt without committing. This needs a read barrier in each group, but no locks.
 
 use futures_util::future::try_join_all;
-use mnemon_store::{Check, Commit, Group, StoreError, TableId};
+use mnemon_store::{Check, Commit, Group, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -10,9 +10,10 @@ use super::coordinator::before_decision;
 use super::readers::await_writers;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
+use crate::transaction::replica_reads::ScanRange;
 
 /// A key that a client has watched.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WatchedKey {
     /// The stored table or partition.
     pub table: TableId,
@@ -29,6 +30,8 @@ pub struct WatchedKey {
 pub(super) struct Reads<'k> {
     pub(super) checks: Vec<Check<'k>>,
     absent: Vec<Absence>,
+    /// Their tables must also have checks.
+    pub(super) scans: Vec<UnchangedRange>,
 }
 
 impl<'k> Reads<'k> {
@@ -50,7 +53,14 @@ impl<'k> Reads<'k> {
             let mut asked = Vec::new();
             for (group, commit) in parts.map_err(|cause| catalog.explain(cause))? {
                 let absent = self.absent.iter().filter(|(table, ..)| table.is_in(group)).cloned().collect();
-                asked.push(catalog.ask_group(group, Request::Validate(ReadSet { commit, absent })));
+                let scans = Vec::from_iter(self.scans.iter().filter(|scan| scan.table.is_in(group)).cloned());
+                let reads = ReadSet { commit, absent };
+                let request = if scans.is_empty() {
+                    Request::Validate(reads)
+                } else {
+                    Request::ValidateScans(reads, scans)
+                };
+                asked.push(catalog.ask_group(group, request));
             }
             try_join_all(asked).await.map(drop).map_err(before_decision)
         })
@@ -89,5 +99,30 @@ impl ReadSet {
             }
         }
         Ok(())
+    }
+}
+
+/// The condition that a scan has had the same result ever since it ran.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct UnchangedRange {
+    pub(super) table: TableId,
+    pub(super) range: ScanRange,
+    /// A commit clock at which its rows were current.
+    pub(super) clock: u64,
+    /// None of them expires before this time.
+    pub(super) expires_at: Option<u64>,
+}
+
+impl UnchangedRange {
+    /// Call this after a read barrier.
+    pub(super) async fn validate(&self, store: &Store) -> Result<(), StoreError> {
+        await_writers(store, &[(self.table, None)]).await?;
+        let (copy, mut scan) = (store.copy(self.table)?, self.range.scan());
+        let mut has_changed = self.expires_at.is_some_and(|at_ms| at_ms <= store.now_ms());
+        while !has_changed && let Some(page) = scan.next_page(store, &copy, None)? {
+            has_changed =
+                page.last_removal > self.clock || page.rows.iter().any(|row| row.version() > self.clock);
+        }
+        if has_changed { Err(StoreError::Conflict { table: self.table, key: None }) } else { Ok(()) }
     }
 }

@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::thread::{self, ThreadId};
 
-use super::{Phase, Shared, Transaction};
+use super::{Shared, Transaction};
 use crate::error::TableError;
 
 /// The savepoints of an attempt whose futures are still running.
@@ -66,7 +66,7 @@ impl Transaction {
 }
 
 fn set_polled(shared: &Shared, id: u32, is_polled: bool) {
-    if let Some(scope) = shared.attempt.lock().scopes.open.iter_mut().rfind(|scope| scope.id == id) {
+    if let Some(scope) = shared.state.lock().scopes.open.iter_mut().rfind(|scope| scope.id == id) {
         scope.polled_by = is_polled.then(|| thread::current().id());
     }
 }
@@ -90,25 +90,25 @@ struct Guard<'t> {
 
 impl<'t> Guard<'t> {
     fn begin(shared: &'t Shared) -> Result<Self, TableError> {
-        let mut attempt = shared.attempt.lock();
-        if attempt.phase == Phase::Ended {
+        let mut state = shared.state.lock();
+        if state.has_ended {
             return Err(TableError::NoTransaction);
         }
-        let (id, scopes) = (attempt.scopes.next_id, &mut attempt.scopes);
+        let (id, scopes) = (state.scopes.next_id, &mut state.scopes);
         scopes.record_change();
         scopes.open.push(Scope { id, polled_by: None, is_overlapped: false });
         scopes.next_id = id.wrapping_add(1);
-        Ok(Self { shared, id, depth: attempt.savepoint(), rolls_back: true })
+        Ok(Self { shared, id, depth: state.attempt.savepoint(), rolls_back: true })
     }
 }
 
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
-        let mut attempt = self.shared.attempt.lock();
+        let mut state = self.shared.state.lock();
         let is_overlapped =
-            attempt.scopes.open.extract_if(.., |scope| scope.id == self.id).any(|own| own.is_overlapped);
-        attempt.scopes.has_bad_rollback |= self.rolls_back && is_overlapped;
-        attempt.scopes.record_change();
-        attempt.leave(self.depth, self.rolls_back);
+            state.scopes.open.extract_if(.., |scope| scope.id == self.id).any(|own| own.is_overlapped);
+        state.scopes.has_bad_rollback |= self.rolls_back && is_overlapped;
+        state.scopes.record_change();
+        state.attempt.leave(self.depth, self.rolls_back);
     }
 }

@@ -1,16 +1,22 @@
-//! Runs the attempt of a transaction on this node's replicas, for a caller that sends it step by step.
+//! Runs an attempt on this node's replicas, for a caller that sends it step by step.
+//!
+//! This version sends only the reads of read-only transactions. The other steps come from nodes at format level 18.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use mnemon_store::Commit;
 use serde::{Deserialize, Serialize};
 
-use super::Transaction;
-use super::cross_group::{CommitId, with_definitions};
+use super::{Transaction, TransactionOptions};
+use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::prepared::Prepared;
 use crate::router::remote::{Read, Reply, Write};
 use crate::table::Table;
+use crate::transaction::cross_group::{CommitId, with_definitions};
+use crate::transaction::{Stop, Turn};
 
 /// How long an attempt is kept between steps. After a longer pause, the caller runs its closure again. The caller
 /// of a read-only attempt keeps it alive.
@@ -79,8 +85,9 @@ impl LocalTable {
         let id = match step.session {
             StepSession::Open(id) | StepSession::OneOfSeveral(id) => id,
             StepSession::New { read_only, deadline_ms } => {
-                let transaction = Transaction::begin(catalog.store(), read_only, deadline_ms);
-                transaction.0.attempt.lock().is_served = true;
+                let options = TransactionOptions { deadline_ms, read_only };
+                let transaction = Transaction::begin(catalog.store(), options, Turn::of_closure(options));
+                transaction.0.state.lock().is_served = true;
                 transaction.join_group(&table).await?;
                 self.check_exists()?;
                 self.open_session(transaction, IDLE_LIMIT)?
@@ -97,28 +104,35 @@ impl LocalTable {
             _ => {}
         }
         served.mark(&step.marks);
-        let clock = served.0.attempt.lock().clock;
+        let clock = served.0.state.lock().attempt.replica.clock;
         let answer = match &step.action {
             Action::Read(read) => served.serve_read(&table, read).await,
             Action::Write(write) => served.serve_write(&table, write, epoch).await,
-            Action::Commit {} => return catalog.commit_attempt(&served).await.map(Reply::Flag),
+            Action::Commit {} => return served.serve_commit(&catalog).await,
             Action::CommitAs(id) => {
                 served.set_commit_id(id.clone());
-                return catalog.commit_attempt(&served).await.map(Reply::Flag);
+                return served.serve_commit(&catalog).await;
             }
             Action::Validate => served.reading(&table, |view, _| view.validate()).map(|()| Reply::Flag(true)),
             Action::Export => {
                 return served.reading(&table, |view, _| {
-                    Ok(Reply::Commit(with_definitions(view.attempt.commit(), view.store)?.encode()?))
+                    let commit = Commit {
+                        checks: view.attempt.checks(),
+                        ops: view.attempt.writes(),
+                        ..Commit::default()
+                    };
+                    Ok(Reply::Commit(with_definitions(commit, view.store)?.encode()?))
                 });
             }
             Action::Open => served.reading(&table, |_, _| Ok(Reply::Flag(true))),
         };
         if matches!(answer, Err(TableError::Conflict)) {
-            served.0.attempt.lock().report_conflict(&catalog);
+            served.0.state.lock().report_conflict(&catalog);
         }
         let mut reply = answer.unwrap_or_else(|refused| Reply::Refused(catalog.router.remote_error(refused)));
-        if matches!(step.session, StepSession::OneOfSeveral(_)) && served.0.attempt.lock().clock != clock {
+        if matches!(step.session, StepSession::OneOfSeveral(_))
+            && served.0.state.lock().attempt.replica.clock != clock
+        {
             reply = Reply::Advanced(Box::new(reply));
         }
         Ok(Reply::Session { id, reply: Box::new(reply) })
@@ -127,7 +141,7 @@ impl LocalTable {
 
 impl Transaction {
     fn mark(&self, marks: &[Mark]) {
-        let mut attempt = self.0.attempt.lock();
+        let attempt = &mut self.0.state.lock().attempt;
         for mark in marks {
             match *mark {
                 Mark::Begin => _ = attempt.savepoint(),
@@ -136,8 +150,19 @@ impl Transaction {
         }
     }
 
+    /// Replies `false` if the caller must run its closure again.
+    async fn serve_commit(&self, catalog: &Catalog) -> Result<Reply, TableError> {
+        let Some(committing) = self.end(catalog, true, &mut BTreeSet::new()) else {
+            return Ok(Reply::Flag(true));
+        };
+        match committing.await {
+            Err(rejection) if matches!(rejection.stop(), Stop::Failed(_)) => Err(rejection.into_error()),
+            committed => Ok(Reply::Flag(committed.is_ok())),
+        }
+    }
+
     async fn serve_read(&self, table: &Table, read: &Read) -> Result<Reply, TableError> {
-        if !self.0.read_only {
+        if !self.0.options.read_only {
             table.await_writers(read.key()).await?;
         }
         self.reading(table, |view, table| read.run(view, table))

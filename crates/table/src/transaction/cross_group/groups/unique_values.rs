@@ -8,80 +8,78 @@ use std::sync::Arc;
 
 use mnemon_store::{Check, Commit, IndexId, Op, TableId, TableOp};
 
-use super::CrossGroupAttempt;
+use super::Groups;
 use super::row_change::RowChange;
-use crate::boxed::Boxed;
-use crate::error::TableError;
 use crate::table::Table;
-use crate::transaction::cross_group::contention::{Contention, RowLock};
 use crate::transaction::cross_group::coordinator::{Coordinator, before_decision};
+use crate::transaction::cross_group::row_lock::RowLock;
 use crate::transaction::cross_group::rows::{Extent, Piece};
+use crate::transaction::retry::{Again, Stop};
 
 impl Coordinator {
     /// Adds the checks that keep the values of these tables unique across their partitions, and the locks for a retry.
     ///
     /// # Errors
-    /// `Duplicate` if the commit repeats a value and its reads are valid; as [`CrossGroupAttempt::fetch`].
+    /// `Duplicate` if the commit repeats a value and its reads are valid; as [`Groups::fetch`].
     pub(crate) async fn claim_unique_values(
         self,
         tables: Vec<Arc<Table>>,
         commit: &mut Commit<'_>,
         locks: &mut Vec<RowLock>,
-    ) -> Result<Self, TableError> {
+    ) -> Result<Self, Stop> {
         for handle in tables {
             if handle.partitions().is_none() || !handle.schema().has_unique_index() {
                 continue;
             }
-            let mut attempt = CrossGroupAttempt::begin(self.catalog.clone(), &Contention::default()).await?;
-            let (checks, repeated) = attempt.value_checks(&handle, commit).await?;
+            let mut groups = Groups::new(self.catalog.clone(), BTreeSet::new());
+            let (checks, repeated) = Box::pin(groups.value_checks(&handle, commit)).await?;
             commit.checks.extend(checks);
-            locks.append(&mut attempt.value_locks);
+            locks.append(&mut groups.value_locks);
             if let Some(index) = repeated {
                 // The values may come from stale reads. Committing only the checks reports that as a conflict.
                 commit.ops.clear();
                 commit.checks.retain(|check| !matches!(check, Check::Unused { .. }));
                 self.commit(std::mem::take(commit)).await.map_err(before_decision)?;
-                return Err(handle.schema().duplicate_error(&index));
+                return Err(handle.schema().duplicate_error(&index).into());
             }
         }
         Ok(self)
     }
 }
 
-impl CrossGroupAttempt {
+impl Groups {
     /// Returns the checks for one table, and the first index in which the commit repeats a value.
-    fn value_checks<'f>(
-        &'f mut self,
-        handle: &'f Arc<Table>,
-        commit: &'f Commit<'_>,
-    ) -> Boxed<'f, (Vec<Check<'static>>, Option<IndexId>)> {
-        Box::pin(async move {
-            let table = self.add_table(handle)?;
-            let (changes, mut checks, mut repeated) = (self.changes(table, commit).await?, Vec::new(), None);
-            for (key, RowChange { partition, .. }) in &changes {
-                let version = self.used_row(table, key).seen.map_or(0, |(version, _)| version);
-                checks.push(Check::Key { table: *partition, key: key.to_vec().into(), version });
+    async fn value_checks(
+        &mut self,
+        handle: &Arc<Table>,
+        commit: &Commit<'_>,
+    ) -> Result<(Vec<Check<'static>>, Option<IndexId>), Stop> {
+        let table = self.add_table(handle)?;
+        let changes = self.changes(table, commit).await?;
+        let (mut checks, mut repeated) = (Vec::new(), None);
+        for (key, RowChange { partition, .. }) in &changes {
+            let version = self.version(table, key).map_or(0, |(version, _)| version);
+            checks.push(Check::Key { table: *partition, key: key.to_vec().into(), version });
+        }
+        for index in Vec::from_iter(handle.schema().unique_indexes()) {
+            let Some(taken) = new_values(index, &changes) else {
+                repeated = Some(index.clone());
+                break;
+            };
+            if !taken.is_empty() {
+                self.locate_pieces(table).await?;
             }
-            for index in Vec::from_iter(handle.schema().unique_indexes()) {
-                let Some(taken) = new_values(index, &changes) else {
-                    repeated = Some(index.clone());
-                    break;
-                };
-                if !taken.is_empty() {
-                    self.locate_pieces(table).await?;
-                }
-                for (to, piece) in &self.pieces {
-                    // Claiming the old values too prevents a `Duplicate` for one that is being released.
-                    let own = changes.values().filter(|change| change.partition == piece.table);
-                    let old = own.filter_map(|change| index.occupied_values(change.before.as_ref()?));
-                    let values = Vec::from_iter(old.chain(taken.iter().cloned()));
-                    self.value_locks.extend(values.iter().map(|value| RowLock::value(to.clone(), value)));
-                    checks.push(Check::Unused { table: piece.table, index: index.clone(), values });
-                }
+            for (to, piece) in &self.pieces {
+                // Claiming the old values too prevents a `Duplicate` for one that is being released.
+                let own = changes.values().filter(|change| change.partition == piece.table);
+                let old = own.filter_map(|change| index.occupied_values(change.before.as_ref()?));
+                let values = Vec::from_iter(old.chain(taken.iter().cloned()));
+                self.value_locks.extend(values.iter().map(|value| RowLock::value(to.clone(), value)));
+                checks.push(Check::Unused { table: piece.table, index: index.clone(), values });
             }
-            checks.extend(self.pieces.values().flat_map(Piece::checks));
-            Ok((checks, repeated))
-        })
+        }
+        checks.extend(self.pieces.values().flat_map(Piece::checks));
+        Ok((checks, repeated))
     }
 
     /// Fetches the table's rows that a commit writes, and assigns its operations to them. Operations on a partition
@@ -90,11 +88,11 @@ impl CrossGroupAttempt {
         &mut self,
         table: TableId,
         commit: &'c Commit<'_>,
-    ) -> Result<BTreeMap<&'c [u8], RowChange<'c>>, TableError> {
+    ) -> Result<BTreeMap<&'c [u8], RowChange<'c>>, Stop> {
         let mut writes = Vec::new();
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
-            let to = op.op.key().map(|key| self.used_row(table, key).to.clone());
-            let group = |to| self.catalog.directory().raft_group(to).ok_or(TableError::Conflict);
+            let to = op.op.key().map(|key| self.tables[&table].destination(key));
+            let group = |to| self.catalog.directory().raft_group(to).ok_or(Again::Conflict(None));
             if to.as_ref().map(group).transpose()?.is_none_or(|group| op.table.is_in(group)) {
                 writes.push((op, to));
             }
@@ -108,11 +106,13 @@ impl CrossGroupAttempt {
         for (TableOp { table: partition, op }, to) in writes {
             match op.key().zip(to) {
                 Some((key, to)) if self.pieces[&to].table == *partition => {
-                    let mut first = RowChange::new(*partition, kind, key, self.row(table, key));
-                    if let Some(&clear) = clears.get(partition) {
-                        first.push(clear);
-                    }
-                    changes.entry(key).or_insert(first).push(op);
+                    let change = changes.entry(key).or_insert_with(|| {
+                        let mut first =
+                            RowChange::new(*partition, kind, key, self.take_row(table, key).flatten());
+                        clears.get(partition).into_iter().for_each(|clear| first.push(clear));
+                        first
+                    });
+                    change.push(op);
                 }
                 None if *op == Op::Clear => {
                     clears.insert(*partition, op);
