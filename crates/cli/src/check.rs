@@ -275,9 +275,10 @@ mod tests {
     #[test]
     fn ram_replicas_do_not_make_up_for_the_only_disk_replica() {
         for (up, advice) in [(&["n1"][..], "n2, n3 do not take over"), (&[], "start n1")] {
-            let group =
-                serde_json::json!({"tables": ["t"], "nodes": ["n1"], "learners": ["n2", "n3"], "up": up});
-            assert!(describe_group_at_risk(&serde_json::from_value(group).unwrap()).contains(advice));
+            let names = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+            let (tables, nodes, learners) = (names(&["t"]), names(&["n1"]), names(&["n2", "n3"]));
+            let group = Group { tables, nodes, learners, up: names(up), ..Group::default() };
+            assert!(describe_group_at_risk(&group).contains(advice));
         }
     }
 

@@ -27,7 +27,7 @@ fn sources() -> BTreeMap<String, String> {
     rust_files(&root, &mut files);
     let read = |file: &std::path::PathBuf| {
         let path = file.strip_prefix(&root).unwrap().to_string_lossy().replace('\\', "/");
-        let text = std::fs::read_to_string(file).unwrap();
+        let text = std::fs::read_to_string(file).unwrap().replace("pub(crate) mod tests", "mod tests");
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap().lines();
         (path, Vec::from_iter(code.filter(|line| !line.trim_start().starts_with("//"))).join("\n"))
     };

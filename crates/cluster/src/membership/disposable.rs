@@ -83,8 +83,9 @@ mod tests {
     #[test]
     fn a_group_needs_its_former_node_until_a_new_one_has_the_rows() {
         let moved_to_n2 = |catching_up: &[&str]| {
-            let group = serde_json::json!({"tables": ["t"], "nodes": ["n2"], "up": ["n2"], "catching_up": catching_up});
-            serde_json::from_value::<Group>(group).unwrap()
+            let names = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+            let (tables, nodes, up) = (names(&["t"]), names(&["n2"]), names(&["n2"]));
+            Group { tables, nodes, up, catching_up: names(catching_up), ..Group::default() }
         };
         assert!(may_need(&moved_to_n2(&["n2"]), "n1"));
         assert!(!may_need(&moved_to_n2(&[]), "n1"));

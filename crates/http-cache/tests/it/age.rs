@@ -14,13 +14,7 @@ const NOW_MS: u64 = 1_800_000_000_000;
 
 #[tokio::test]
 async fn the_initial_age_comes_from_age_and_date() {
-    let origin = Origin::scripted(|request| {
-        let field = request_header(request, "x-reply");
-        head("200 OK", &format!("cache-control: max-age=60, stale-while-revalidate=30\r\n{field}\r\n"), b"")
-    })
-    .await;
-    let (cache, _node) = cache(HttpCache::builder().clock(Settable(NOW_MS.into()))).await;
-    let table = [
+    const FIELDS: [(&str, Source); 8] = [
         ("date: Fri, 15 Jan 2027 07:00:00 GMT", Source::Origin),
         ("date: Fri Jan 15 07:00:00 2027", Source::Origin),
         ("date: Fri, 15 Jan 2027 07:58:50 GMT", Source::Stale),
@@ -30,8 +24,15 @@ async fn the_initial_age_comes_from_age_and_date() {
         ("age: 99999999999999999999999", Source::Origin),
         ("age: old", Source::Cache),
     ];
-    for (number, (field, second)) in table.into_iter().enumerate() {
-        let (url, headers) = (origin.url(&format!("/{number}")), single_header("x-reply", field));
+    let origin = Origin::scripted(|request| {
+        let (field, _) = FIELDS[request_header(request, "x-reply").parse::<usize>().unwrap()];
+        head("200 OK", &format!("cache-control: max-age=60, stale-while-revalidate=30\r\n{field}\r\n"), b"")
+    })
+    .await;
+    let (cache, _node) = cache(HttpCache::builder().clock(Settable(NOW_MS.into()))).await;
+    for (number, (field, second)) in FIELDS.into_iter().enumerate() {
+        let (url, headers) =
+            (origin.url(&format!("/{number}")), single_header("x-reply", &number.to_string()));
         for source in [Source::Origin, second] {
             assert_eq!(cache.get_with(&url, &headers).await.unwrap().source(), source, "{field}");
         }

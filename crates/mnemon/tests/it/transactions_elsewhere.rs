@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon::{Consistency, Error, Kind, Node, Placement, Table, TransactionOptions};
+use mnemon::{Consistency, Error, Kind, Node, Placement, Table, Transaction, TransactionOptions};
 use tokio::time::timeout;
 
 use crate::cluster::{cluster, cluster_with, start_member, stop};
@@ -31,7 +31,7 @@ async fn transactions_work_from_a_node_without_a_replica() {
     a_read_only_transaction_sees_one_snapshot(near, far).await;
     needing_further_snapshots_is_not_a_conflict(far).await;
     a_steady_writer_does_not_starve_a_transaction(far).await;
-    an_eventual_table_shows_own_writes_or_one_state(near, far).await;
+    an_eventual_partition_shows_own_writes_or_one_state(&nodes).await;
     a_search_finds_own_writes_in_one_partition_or_in_all(&nodes).await;
     searches_see_no_phantoms(&nodes).await;
     a_search_by_keys_finds_them_in_their_partitions(&nodes[2]).await;
@@ -66,26 +66,32 @@ async fn a_search_by_keys_finds_them_in_their_partitions(node: &Node) {
     }
 }
 
-async fn an_eventual_table_shows_own_writes_or_one_state(near: &Node, far: &Node) {
-    let open = async |node: &Node| {
-        node.open_or_create::<Account>("eventual")
-            .copies(on(&["n1"]))
-            .consistency(Consistency::Eventual)
-            .await
-            .unwrap()
-    };
-    let (writer, accounts) = (open(near).await, open(far).await);
-    let written = far.transaction(async |tx| {
-        tx.write(&accounts, &(1, 1)).await?;
-        tx.read(&accounts, &1).await
-    });
-    assert_eq!(written.await, Ok(Some((1, 1))));
-    let read = far.transaction(async |tx| {
-        let first = tx.read(&accounts, &1).await?;
-        writer.write(&(2, 2)).await?;
-        Ok::<_, Error>((first, tx.read(&accounts, &2).await?))
-    });
-    assert_eq!(read.await, Ok((Some((1, 1)), None)));
+/// Two of the nodes have no replica of the partition of `{u}`.
+async fn an_eventual_partition_shows_own_writes_or_one_state(nodes: &[Node]) {
+    for node in nodes {
+        let items = node.open_or_create::<(String, i64)>("eventual").consistency(Consistency::Eventual);
+        let items = items.partitioned(2).copies(Placement::Count(1)).await.unwrap();
+        let [first, second] = ["a", "b"].map(|key| (format!("{{u}}{key} {}", node.name()), 1));
+        let written = node.transaction(async |tx| {
+            tx.write(&items, &first).await?;
+            tx.read(&items, &first.0).await
+        });
+        assert_eq!(written.await, Ok(Some(first.clone())), "{}", node.name());
+        let runs = Cell::new(0);
+        let read = node.transaction(async |tx| {
+            let before = tx.read(&items, &first.0).await?;
+            if runs.replace(runs.get() + 1) == 0 {
+                let both = async |tx: Transaction| {
+                    tx.write(&items, &(first.0.clone(), 2)).await?;
+                    tx.write(&items, &second).await
+                };
+                node.transaction(both).await?;
+            }
+            Ok::<_, Error>((before.map(|(_, value)| value), tx.read(&items, &second.0).await?.is_some()))
+        });
+        let read = read.await;
+        assert!(matches!(read, Ok((Some(1), false) | (Some(2), true))), "{}: {read:?}", node.name());
+    }
 }
 
 /// Six transactions on three nodes each take a seat if their search finds fewer than three.

@@ -262,8 +262,8 @@ mod tests {
         let (own, other) = (catalog(), catalog());
         let table = own.database(0);
         drop(table.local().unwrap().submit(&put(1)).ready());
-        let applied =
-            commit_around(&other, Vec::new(), vec![TableOp { table: table.id(), op: Op::Count }]).unwrap();
+        let count = TableOp { table: other.database(0).id(), op: Op::Count };
+        let applied = commit_around(&other, Vec::new(), vec![count]).unwrap();
         let before = applied.before.unwrap();
         for state in [State::Snapshot(&before.snapshot), State::InCommit(&before, 0)] {
             assert!(table.hash_scan(state, 0, 10).is_err());

@@ -227,7 +227,7 @@ async fn writes_during_a_transformation_succeed_and_are_transformed_too() {
         let record =
             |id: i64| Record::new([TermRef::from(id), TermRef::from(9i64), TermRef::from("y")]).unwrap();
         table.write_with_ttl(record(5_000).as_ref(), 60_000).await.unwrap();
-        table.local().unwrap().dirty_write(record(5_001).as_ref()).unwrap();
+        table.write(record(5_001).as_ref()).await.unwrap();
         assert_eq!(table.delete(&Term::Int(1)).await, Ok(true));
         let write = |tx: Transaction| {
             let (table, record) = (table.clone(), record(5_002));
