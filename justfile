@@ -17,7 +17,11 @@ fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# All tests, doc tests included; arguments go to cargo test: `just test -p mnemon-store`.
+# The tests that take too long for `just test`. CI runs them too.
+slow:
+    bash .ci/run slow scenarios
+
+# The quick tests, doc tests included; arguments go to cargo test: `just test -p mnemon-store`.
 test *ARGS="--workspace":
     cargo test {{ ARGS }}
 
@@ -30,7 +34,7 @@ fuzz NAME SECONDS="60":
 # Compares so many random commands with Redis on each placement: `just differential 50000`.
 differential COMMANDS="5000":
     MNEMON_COMMANDS={{ COMMANDS }} MNEMON_REQUIRE_PEERS=1 \
-        cargo test -p mnemon-resp --test it differential::placements -- --nocapture
+        cargo test -p mnemon-resp --test it differential::placements -- --include-ignored --nocapture
 
 # Kills a node under load so many times and looks what is there afterwards: `just crash 500`.
 crash ROUNDS="20":

@@ -221,6 +221,7 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn refused_clients_a_long_log_and_rows_above_max_memory_are_alarms() {
     let data = place("alarms-overload");
     let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=16:off"];
@@ -243,6 +244,7 @@ fn refused_clients_a_long_log_and_rows_above_max_memory_are_alarms() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn memory_descriptors_processes_and_the_age_of_backups_are_measured() {
     let names = ["memory", "descriptors", "many_processes", "backup_old"];
     let mut command = binary_on(&place("alarms-measured"));

@@ -113,6 +113,7 @@ fn back_up_under_load(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn five_nodes_with_every_placement_are_restored_into_three_and_into_one() {
     let (old, directory) = (cluster("cluster-backup-old", 5, crate::cluster::LOCAL), place("cluster-backup"));
     let (mut client, mut shared) = (old.client(0), Vec::new());
@@ -266,6 +267,7 @@ fn a_restore_places_a_database_that_an_interrupted_one_left_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn tables_that_are_restored_before_the_nodes_join_get_their_copies_back() {
     let (old, directory) = (cluster("early-restore-old", 3, &[]), place("early-restore"));
     let layouts = [

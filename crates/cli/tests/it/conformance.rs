@@ -73,6 +73,7 @@ fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<S
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn every_feature_works_on_every_placement_unless_it_is_listed() {
     let (nodes, features) = (&Nodes::start("conformance"), &features());
     let mut found: Vec<String> = std::thread::scope(|scope| {

@@ -91,6 +91,7 @@ fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_table_with_two_copies_survives_the_loss_of_either() {
     let mut cluster = Cluster::found("two_copies", &[]);
     cluster.join();

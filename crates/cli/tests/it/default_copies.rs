@@ -29,6 +29,7 @@ pub(crate) fn has_local_data_alarm(node: &Running) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn writes_through_every_interface_survive_the_loss_of_any_node() {
     if !has_program("elixir") {
         return;

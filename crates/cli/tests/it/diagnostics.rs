@@ -202,6 +202,7 @@ fn the_log_level_changes_at_run_time() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_alarm_takes_a_backup_and_moves_leaders_and_partitions_away() {
     let rules = "max_memory=backup,max_memory=hand-over,max_memory=rebalance";
     let flags = ["--max-memory", "100mb", "--alarm", "max_memory=1:off", "--on-alarm", rules];

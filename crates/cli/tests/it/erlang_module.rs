@@ -48,6 +48,7 @@ fn run_main(place: &Path, epmd: &Epmd, module: &str, arguments: &[u64]) {
 
 /// Both parts share one compilation and one cluster, which are most of the cost.
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_erlang_module_matches_mnesia_and_both_clients_avoid_a_frozen_node() {
     if !has_program("erlc") || !has_program("elixirc") {
         return;

@@ -56,6 +56,7 @@ fn shares(cluster: &Cluster) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn no_count_is_lost_or_doubled_while_single_copies_move_with_a_join_and_a_leave() {
     let mut cluster = three("eventual-moves", &[]);
     create(&cluster, "1");
@@ -122,6 +123,7 @@ fn check_quorum_fails_until_a_restarted_replica_has_the_rows() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_key() {
     let cluster = three("eventual-split", &["--lab", "--replace-after", "2"]);
     let place = ["T.PLACE", "db1", "PARTITIONS", "2", "COPIES", "2", "CONSISTENCY", "eventual"];

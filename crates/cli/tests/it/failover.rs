@@ -52,6 +52,7 @@ fn sentinel_clients(modules: OsString, ports: [u16; 3]) -> [Child; 2] {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_sentinel_ports_name_one_master_until_it_fails() {
     let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
         return println!("skipped: MNEMON_NODE_MODULES is not set");
@@ -89,6 +90,7 @@ fn the_sentinel_ports_name_one_master_until_it_fails() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
     let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
         return println!("skipped: MNEMON_NODE_MODULES is not set");
@@ -114,6 +116,7 @@ fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn without_a_quorum_caches_are_dropped_and_blocking_commands_keep_waiting() {
     let cluster = three_nodes("outage", &["--lab"]);
     let at = (cluster.leader(0) + 1) % 3;

@@ -19,6 +19,7 @@ fn use_tables(cluster: &Cluster, at: usize, what: &str) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_idle_cluster_serves_after_its_founder_is_killed_frozen_or_restarted() {
     disturb_idle_nodes("idle_founder", 0..1);
 }

@@ -67,6 +67,7 @@ fn write_large_rows(client: &mut Connection) -> impl Fn(&mut Connection, &[&str]
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_database_changes_its_layout_without_a_failed_or_lost_write() {
     let cluster = three_nodes("database_layouts");
     let mut client = cluster.client(0);
@@ -173,6 +174,7 @@ fn forget_third_node(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn lost_tables_and_databases_are_restored_with_their_latest_schema() {
     let mut cluster = three_nodes("lost_tables");
     let mut client = cluster.client(0);

@@ -16,6 +16,7 @@ fn backups(data: &Path) -> Vec<(String, bool)> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_one() {
     let flags = ["--backup-scope", "node", "--backup-every", "1", "--backup-keep", "1"];
     let mut cluster = Cluster::found("partial-backups", &flags);

@@ -123,6 +123,7 @@ fn a_ram_table_continues_from_a_learner_that_is_ahead_of_the_last_voter() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_restarted_node_is_not_ready_until_it_has_the_rows_of_a_ram_table() {
     let mut cluster = cluster_of("ram_ready", 3);
     // n1 leads the cluster and n2 the table, so n3 rejoins the cluster but receives no rows.

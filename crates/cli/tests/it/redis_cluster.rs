@@ -108,6 +108,7 @@ fn a_keyless_script_cannot_span_partitions(cluster_port: &mut Connection) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn redis_cluster_clients_survive_a_kill_and_a_join() {
     let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
     let flags = |at: usize| {

@@ -46,6 +46,7 @@ fn a_script_runs_once_whatever_its_error_says() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn watch_and_the_key_queries_of_a_script_wait_for_a_read_barrier() {
     let mut cluster = Cluster::found("read_barriers", &["--quorum-wait", "2"]);
     cluster.join();

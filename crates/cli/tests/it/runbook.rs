@@ -86,6 +86,7 @@ fn sections() -> Vec<Vec<String>> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_runbook_recovers_from_each_disaster() {
     let [preparation, one_disk, majority, everything, dropped] = sections().try_into().unwrap();
     let mut site = Site::new();

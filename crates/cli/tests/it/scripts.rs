@@ -39,6 +39,7 @@ fn assert_commits_beside_a_writer(cluster: &Cluster, database: &str, request: &r
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_slow_script_commits_beside_a_plain_writer_of_its_key() {
     let cluster = Cluster::found("slow_script", &[]);
     ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "COPIES", "n1"]).unwrap();

@@ -22,6 +22,7 @@ fn ctl_succeeds(cluster: &Cluster, at: usize, words: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_excluded_replica_serves_again_once_the_other_node_is_forgotten() {
     let mut cluster = Cluster::found("excluded_survivor", &[]);
     cluster.join();
@@ -40,6 +41,7 @@ fn an_excluded_replica_serves_again_once_the_other_node_is_forgotten() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn recovery_keeps_the_tables_of_every_survivor() {
     let mut cluster = Cluster::found("two_survivors", &[]);
     for _ in 0..4 {

@@ -204,6 +204,7 @@ async fn searches_of_a_local_table_agree_with_rust() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn searches_agree_with_rust_before_and_after_a_rebuild() {
     let (seed, node) = (Seed::of("searches_agree_with_rust_before_and_after_a_rebuild"), crate::node().await);
     create_as_released(&node, indexed(&node)).await;
@@ -217,6 +218,7 @@ async fn searches_agree_with_rust_before_and_after_a_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn searches_of_a_partitioned_table_agree_with_rust() {
     let seed = Seed::of("searches_of_a_partitioned_table_agree_with_rust");
     let cluster = TestCluster::start(2).await.unwrap();

@@ -47,6 +47,7 @@ async fn ask(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_global_server_fails_over_when_its_node_stops_or_is_lost() {
     let mut nodes = cluster("global", 3).await;
     all_up(&nodes).await;

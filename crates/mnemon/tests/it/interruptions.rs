@@ -14,6 +14,7 @@ use crate::replica_storage::eventually;
 type Pair = (u32, u32);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_name_that_an_unreachable_node_has_reserved_becomes_free() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let schema = Schema::builder("t").storage(Storage::Disc).placement(Placement::All).build().unwrap();

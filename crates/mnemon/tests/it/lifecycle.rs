@@ -22,6 +22,7 @@ async fn members_become(node: &Node, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_program_leaves_and_forgets() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let table = cluster[0].create_table::<Pair>("t").copies(Placement::Count(3)).await.unwrap();
@@ -44,6 +45,7 @@ async fn a_program_leaves_and_forgets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn disposable_nodes_are_replaced_while_one_is_dead() {
     let mut cluster = TestCluster::start_with(3, disposable).await.unwrap();
     let open = async |node: &Node| {
@@ -68,6 +70,7 @@ async fn disposable_nodes_are_replaced_while_one_is_dead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_dead_disposable_node_stays_a_member_if_a_table_depends_on_it_and_otherwise_rejoins() {
     let mut cluster = TestCluster::start_with(5, disposable).await.unwrap();
     let only_on_n1 = define::<Pair>(&cluster[0], "remote").await.unwrap();

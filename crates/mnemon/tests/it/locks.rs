@@ -31,6 +31,7 @@ async fn an_expired_holder_cannot_renew_or_release_the_lock_of_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_leader_that_is_cut_off_stops_before_the_next_one_starts() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let (office, (report, mut reports)) = (Arc::new(Mutex::new(())), mpsc::unbounded_channel());

@@ -116,6 +116,7 @@ async fn use_table(table: Table<Visit>, first: u32, end: Arc<AtomicBool>) -> u32
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
     let nodes = cluster("partitioned_in_use", 3).await;
     let rows: u32 = mnemon_testkit::scaled(1_000, 3_000);

@@ -57,6 +57,7 @@ async fn a_table_in_ram_outlives_restarts_of_all_nodes_one_after_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_ram_table_survives_until_its_last_replica_stops() {
     let mut nodes = cluster("ram_survivor", 3).await;
     let table = carts(&nodes[2], Placement::All).await;

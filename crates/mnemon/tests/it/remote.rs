@@ -204,6 +204,7 @@ async fn check_eventual_loads(nodes: &[Node], tables: &[Table<Cart>], name: &str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn an_eventual_table_drops_a_load_after_a_change_on_another_node() {
     let nodes = cluster("eventual_fetch", 3).await;
     all_up(&nodes).await;

@@ -75,6 +75,7 @@ async fn only_disk_replicas_vote_and_writes_survive_a_restart_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_ram_replica_takes_over_only_after_the_disk_replica_is_forgotten() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let table = create(&cluster[0], "n0:ram,n1:ram,n2:disc").await;

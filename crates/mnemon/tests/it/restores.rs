@@ -169,6 +169,7 @@ impl<F: FnOnce()> Read for Halfway<'_, F> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_restore_or_a_move_does_not_finish_with_one_of_two_copies() {
     let mut nodes = cluster("restore_one_copy", 3).await;
     let (third, node) = (nodes.remove(2), &nodes[0]);

@@ -121,6 +121,7 @@ fn reserve_port() -> TcpSocket {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn no_request_fails_and_no_field_is_lost_in_a_deployment() {
     let (data, ports) = (directory("service"), [(); 3].map(|()| reserve_port()));
     let peers = ports.each_ref().map(|port| port.local_addr().unwrap());

@@ -136,6 +136,7 @@ async fn a_node_without_a_replica_adds_fields_and_transforms_a_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn eventual_tables_get_new_fields_on_all_nodes() {
     let nodes = cluster("eventual_fields", 3).await;
     let eventual = |name| nodes[0].create_table::<Euros>(name).consistency(Consistency::Eventual);

@@ -17,6 +17,7 @@ const SCRIPT: &str =
     "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return redis.call('INCR', ARGV[1])";
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn contended_scripts_and_pops_take_effect_once_on_every_strong_placement() {
     on_three_nodes("contention", false, |nodes| {
         let placements = ["COPIES all", "COPIES n1", "PARTITIONS 6 COPIES 2 STORAGE ram"];

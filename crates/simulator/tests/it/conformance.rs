@@ -5,6 +5,7 @@ use mnemon_testkit::conformance::Placement;
 use crate::runner;
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn every_resp_feature_works_on_every_placement_unless_it_is_listed() {
     let report = runner().run_conformance();
     if let Some(violation) = report.violation {

@@ -51,6 +51,7 @@ fn a_job_plans_again_if_a_node_of_its_new_partitions_leaves() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_gets_its_partitions_back_after_an_abandoned_leave_at_either_format_level() {
     for start_on_old_version in [false, true] {
         let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };

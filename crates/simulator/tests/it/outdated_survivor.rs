@@ -39,6 +39,7 @@ fn scenario(seed: u64) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_recovered_group_accepts_no_write_to_a_table_that_has_left_it() {
     let mut recoveries = 0;
     runner().run_all((1..=4).map(scenario), |scenario, report| {

@@ -23,6 +23,7 @@ fn an_isolated_node_does_not_serve_a_partition_that_was_recreated_elsewhere() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn forwarded_commands_run_once_and_have_their_replies_if_their_node_fails() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::LostReplies);
 }
@@ -33,11 +34,13 @@ fn eventual_copies_converge_after_a_node_is_forgotten_during_a_split() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn transformations_and_creations_take_effect_once_if_their_node_is_killed_at_any_step() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::ResumedTableJobs);
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn no_restart_keeps_the_rows_of_a_dropped_or_moved_table() {
     for start_on_old_version in [false, true] {
         let mut scenario = Scenario { nodes: 5, ..Scenario::for_conformance() };
@@ -80,6 +83,7 @@ fn eventual_partitions_return_to_a_node_that_started_in_isolation_with_its_clock
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn two_nodes_that_regain_an_eventual_partition_accept_each_others_hand_over() {
     let mut scenario = Scenario { nodes: 5, ..Scenario::for_conformance() };
     scenario.settings.replace_after_s = 5;
@@ -117,6 +121,7 @@ fn the_last_copy_of_a_ram_table_stops_only_after_another_has_its_rows() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn each_placement_meets_each_failure_as_the_manual_says() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::Guarantees);
 }
@@ -129,6 +134,7 @@ fn a_node_that_returns_after_the_reuse_of_a_slot_serves_only_the_new_group() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_cluster_keeps_its_size_while_its_nodes_are_replaced_in_turn() {
     let table = |name: &str, copies, storage| TableSpec {
         name: name.to_owned(),

@@ -25,6 +25,7 @@ fn the_fixed_seeds_violate_no_invariant() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_seed_replays_the_same_trace() {
     // Elections, scripts, partitions, eventual tables and slow links each have their own randomness.
     let scenarios =

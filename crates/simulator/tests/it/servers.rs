@@ -7,6 +7,7 @@ use crate::scripts::assert_passes;
 use crate::{assert_no_failures, runner};
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn servers_apply_every_message_and_timer_once() {
     let mut summary = Summary::default();
     runner().run_all((1..=scaled(2, 40)).map(Scenario::for_servers), |scenario, report| {

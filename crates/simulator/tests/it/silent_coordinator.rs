@@ -42,6 +42,7 @@ fn time_of(timeline: &str, event: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_leader_without_a_replica_of_the_primary_releases_locks_within_three_seconds() {
     let mut has_left_locks = false;
     for seed in [16, 19, 22] {

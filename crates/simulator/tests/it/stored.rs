@@ -17,6 +17,7 @@ struct Purpose {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_scenarios_of_fixed_bugs_reach_their_situations_and_pass() {
     assert_all_pass("scenarios/fixed");
 }

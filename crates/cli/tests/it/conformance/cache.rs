@@ -55,6 +55,7 @@ fn check_eviction(site: &Site<'_>, limited: &[&Node], policy: &str) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn eviction_and_tracking_work_on_every_placement() {
     let nodes = Nodes::start("conformance-cache");
     for placement in Placement::ALL {

@@ -58,6 +58,7 @@ fn python_with_programs() -> Command {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn programs_in_python_work() {
     match run(python_with_programs().args(["-c", "import celery, django_redis, flask_limiter, rq"])) {
         Ok(_) => play(python_with_programs().args(["-c", include_str!("programs.py")])),

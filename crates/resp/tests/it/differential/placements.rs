@@ -55,6 +55,7 @@ pub(super) struct Target {
 type Member = (SocketAddr, Arc<Catalog>);
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn random_commands_get_the_replies_of_redis_on_every_placement() {
     let Some(peers) = PLACEMENTS.iter().map(|_| Redis::start()).collect::<Option<Vec<_>>>() else { return };
     let seed = seed();
