@@ -347,17 +347,18 @@ impl StateMachine {
         if self.guards.has_table_newer_than(as_of) {
             return Err(StoreError::Cancelled);
         }
-        let changed = self.update_groups(|groups, members| groups.change(change, members));
-        self.clear_garbage_of_retired_groups();
-        changed
+        self.update_groups(|groups, members| groups.change(change, members))
     }
 
     /// Runs a change of the groups' placement, and tracks their sources if the format level allows it.
     fn update_groups<T>(&mut self, change: impl FnOnce(&mut Groups, &BTreeMap<u64, Member>) -> T) -> T {
-        if self.level < FormatLevel::GROUP_SOURCES {
-            return change(&mut self.groups, &self.members);
-        }
-        self.groups.tracking_sources(&self.members, |groups| change(groups, &self.members))
+        let changed = if self.level < FormatLevel::GROUP_SOURCES {
+            change(&mut self.groups, &self.members)
+        } else {
+            self.groups.tracking_sources(&self.members, |groups| change(groups, &self.members))
+        };
+        self.clear_garbage_without_replicas();
+        changed
     }
 
     fn change_schema(

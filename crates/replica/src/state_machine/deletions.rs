@@ -6,6 +6,7 @@ use mnemon_control::Garbage;
 use mnemon_store::{SchemaChange, Store};
 
 use super::StateMachine;
+use crate::placement::Groups;
 
 impl StateMachine {
     /// The garbage that a change will leave in a data group. Call this before the store applies the change.
@@ -15,7 +16,7 @@ impl StateMachine {
         };
         let was_open = !self.reserved.contains_key(table);
         let garbage = Garbage::of(*table, &store.copy(*table).ok()?.definition(), was_open)?;
-        self.groups.placed.contains_key(&garbage.group).then_some(garbage)
+        has_nodes(&self.groups, garbage.group).then_some(garbage)
     }
 
     /// Keeps the rows of the reserved placeholders, because this log may have lost the entries that opened them.
@@ -25,11 +26,15 @@ impl StateMachine {
         }
     }
 
-    /// Clears the records of retired groups, whose replicas are deleted as a whole.
-    pub(super) fn clear_garbage_of_retired_groups(&mut self) {
-        let is_retired = |garbage: &Garbage| !self.groups.placed.contains_key(&garbage.group);
-        if self.deletions.pending().iter().any(is_retired) {
-            Arc::make_mut(&mut self.deletions).clear(is_retired);
+    /// Clears the records of retired and lost groups, which have no replica left to collect them.
+    pub(super) fn clear_garbage_without_replicas(&mut self) {
+        let is_gone = |garbage: &Garbage| !has_nodes(&self.groups, garbage.group);
+        if self.deletions.pending().iter().any(is_gone) {
+            Arc::make_mut(&mut self.deletions).clear(is_gone);
         }
     }
+}
+
+fn has_nodes(groups: &Groups, group: u32) -> bool {
+    groups.placed.get(&group).is_some_and(|placed| !placed.nodes.is_empty())
 }
