@@ -369,7 +369,8 @@ impl Cluster {
         let Some(bit) = node.flipped_bit.take().filter(|bit| node.machine.disk.has(bit)) else { return };
         let is_alone =
             self.members().into_iter().all(|other| other == index || self.nodes[other].holds.get() == 0);
-        if !(self.calm.is_calm() && is_alone && can_lose_a_node(self) && !node.may_leave.get()) {
+        let is_needed = node.may_leave.get() || self.tables.iter().any(|table| table.has_lone_disk_on(index));
+        if !(self.calm.is_calm() && is_alone && can_lose_a_node(self)) || is_needed {
             note(&name, format_args!("{bit} is restored"));
             return node.machine.disk.restore_bit(&bit);
         }

@@ -265,6 +265,15 @@ impl Table {
         self.lost_in_era.set(was_lost);
     }
 
+    /// Whether a machine may have the only disk replica beside replicas in RAM. If that is damaged, the table waits for an
+    /// operator's recovery.
+    pub(crate) fn has_lone_disk_on(&self, machine: usize) -> bool {
+        self.placements.borrow().iter().any(|of| {
+            let Copies::Mixed(replicas) = &of.copies else { return false };
+            replicas.iter().all(|(node, storage)| (*node == machine) == (*storage != Storage::Ram))
+        })
+    }
+
     /// Records that a machine is lost with its disk, and that `members` remain.
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
         let is_last = |of: &Placement| self.is_last(machine, of, members, leaving);
