@@ -77,7 +77,7 @@ impl Subscribed {
 #[derive(Debug)]
 pub(crate) struct ClientHandle {
     pub(crate) id: u64,
-    /// Index of the I/O thread that serves the client; `None` if the owner of the session drives it directly.
+    /// Index of the I/O thread that serves the client; `None` if the owner of the `Client` drives it directly.
     pub(crate) thread: Option<usize>,
     /// The client's address.
     pub(crate) peer: String,

@@ -1,7 +1,7 @@
 //! Command definitions and lookup.
 //!
 //! A command is an entry in a static table ([`table::COMMANDS`]) with its name, arity, flags, keys, family
-//! and handler. Data commands are functions from arguments to a [`Plan`] and do not access rows. The session
+//! and handler. Data commands are functions from arguments to a [`Plan`] and do not access rows. The client
 //! executes the plans.
 
 mod acl;

@@ -27,13 +27,13 @@ use tokio::time::Instant;
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::client::{CatchUpFuture, Client, Execution, Mode, PendingReply, may_change_data};
 use crate::client_handle::Message;
 use crate::command;
 use crate::host::Host;
 use crate::limit::Limit;
 use crate::protocol::{Limits, Parser, Progress};
 use crate::server::ConnectionSlot;
-use crate::session::{CatchUpFuture, Execution, Mode, PendingReply, Session, may_change_data};
 use crate::stats::ThreadStats;
 use command_timer::{CommandTimer, PendingTiming};
 use delivery::{EncodeResult, put};
@@ -67,7 +67,7 @@ async fn let_others_run() {
 /// A client connection over TCP or TLS.
 pub(crate) struct Connection<S> {
     stream: S,
-    session: Session,
+    client: Client,
     parser: Parser,
     input: Input,
     output: Output,
@@ -96,7 +96,7 @@ pub(crate) struct Connection<S> {
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         if self.recorded_buffer_bytes > 0 {
-            self.host.client_memory.note(self.session.client_handle(), 0);
+            self.host.client_memory.note(self.client.client_handle(), 0);
         }
     }
 }
@@ -127,18 +127,18 @@ enum BatchEnd {
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Serves this client as another kind of Redis server.
     pub(crate) fn in_mode(mut self, mode: Mode) -> Self {
-        self.session.set_mode(mode);
+        self.client.set_mode(mode);
         self
     }
 
     /// `ends` holds the client's address and the server address that it connected to.
     pub(crate) fn new(stream: S, ends: [String; 2], place: ConnectionSlot, limits: Limits) -> Self {
         let host = place.host.clone();
-        let session = Session::between(host.clone(), place.client, Some(place.number), ends);
-        let guarded = !session.is_authenticated();
+        let client = Client::between(host.clone(), place.client, Some(place.number), ends);
+        let guarded = !client.is_authenticated();
         let mut connection = Self {
             stream,
-            session,
+            client,
             parser: Parser::new(limits),
             input: Input::default(),
             output: Output::default(),
@@ -176,7 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.write_mark = WriteMark::new(&self.host.catalog);
             let (turn, commands) = self.run_batch();
             self.show();
-            if let Some(reported) = self.session.take_subscriber_report() {
+            if let Some(reported) = self.client.take_subscriber_report() {
                 reported.await;
             }
             if !self.wait_until_durable(first).await? {
@@ -208,20 +208,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let Some(answer) = self.wait_while_connected(answering).await? else {
                         return self.close_gracefully().await;
                     };
-                    self.session.require_fresh_rows();
+                    self.client.require_fresh_rows();
                     let Some(first) = self.deliver(answer).await? else { return self.overflow() };
-                    self.session.touch_rows();
+                    self.client.touch_rows();
                     if !self.wait_until_durable(first).await? {
                         return self.close_gracefully().await;
                     }
                 }
                 BatchEnd::Behind(caught_up) => {
                     let caught_up = self.wait_while_flushing(caught_up).await?;
-                    self.session.caught_up(caught_up);
+                    self.client.caught_up(caught_up);
                 }
                 BatchEnd::Later(answering, slow) => {
                     let mut answers = VecDeque::from([InFlightReply::pending(answering, slow)]);
-                    let (is_pipelined, began) = (self.session.take_proposed(), Instant::now());
+                    let (is_pipelined, began) = (self.client.take_proposed(), Instant::now());
                     if is_pipelined {
                         self.run_pipelined(&mut answers).await?;
                     }
@@ -230,12 +230,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };
-                        self.awaited.touch_rows(&mut self.session);
+                        self.awaited.touch_rows(&mut self.client);
                         if !self.wait_until_durable(first).await? {
                             return self.close_gracefully().await;
                         }
                     }
-                    self.session.replies_arrived();
+                    self.client.replies_arrived();
                     if std::mem::take(&mut self.awaited.has_outage) && self.has_given_up(began).await? {
                         return self.close_gracefully().await;
                     }
@@ -256,9 +256,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.epoch != self.host.tuning.epoch() {
             self.reload_bounds();
         }
-        let Self { session, parser, input, output, host, place, timer, bounds, seen, .. } = self;
+        let Self { client, parser, input, output, host, place, timer, bounds, seen, .. } = self;
         let stats = place.stats();
-        session.begin_batch();
+        client.begin_batch();
         output.awaits_write &= output.len() > 0;
         timer.begin_batch(host, bounds);
         let (mut commands, mut looked_at) = (0, 0);
@@ -268,38 +268,38 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             let unread = input.unread();
             if commands >= looked_at && commands > 0 && !unread.is_empty() {
-                looked_at = commands + session.look_ahead(unread);
+                looked_at = commands + client.look_ahead(unread);
             }
             match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => {
                     let args = parser.args(unread);
-                    if host.pause.is_on() && session.must_wait(args) {
+                    if host.pause.is_on() && client.must_wait(args) {
                         // The input is not consumed, so the command is parsed again later.
                         break BatchEnd::Paused;
                     }
                     commands += 1;
                     let found = command::find_with_index(args.name());
                     let timing = timer.begin(found, consumed);
-                    session.is_followed = consumed < unread.len();
-                    output.awaits_write |= may_change_data(session, found);
-                    let execution = session.execute_found(found, args);
+                    client.is_followed = consumed < unread.len();
+                    output.awaits_write |= may_change_data(client, found);
+                    let execution = client.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.
                         commands -= 1;
                         timer.postpone(timing);
                         break BatchEnd::Behind(caught_up);
                     }
-                    let slow = timer.end(timing, session, args, &execution, stats, bounds);
-                    match session.take_request_sender() {
+                    let slow = timer.end(timing, client, args, &execution, stats, bounds);
+                    match client.take_request_sender() {
                         // A send error only means that the task that wanted the request bytes has ended.
                         Some(request_sender) => drop(request_sender.send(input.take(consumed))),
                         None => input.consume(consumed),
                     }
                     if self.guarded {
-                        parser.set_authenticated(session.is_authenticated());
+                        parser.set_authenticated(client.is_authenticated());
                     }
                     match execution {
-                        Execution::Done(answer) => match put(answer, session, output, bounds) {
+                        Execution::Done(answer) => match put(answer, client, output, bounds) {
                             EncodeResult::Done => {}
                             EncodeResult::Long(answer) => break BatchEnd::Long(answer),
                             EncodeResult::Disconnect => break BatchEnd::Overflow,
@@ -308,7 +308,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         Execution::Waiting(answering) => break BatchEnd::Waiting(answering),
                         Execution::Behind(caught_up) => break BatchEnd::Behind(caught_up),
                     }
-                    if session.is_closing() {
+                    if client.is_closing() {
                         break BatchEnd::Close;
                     }
                 }
@@ -317,7 +317,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     break BatchEnd::NeedsInput(hint);
                 }
                 Err(error) => {
-                    host.stats.limits.hit(Limit::Request, &session.client_handle().peer, host.heartbeat_ms());
+                    host.stats.limits.hit(Limit::Request, &client.client_handle().peer, host.heartbeat_ms());
                     error.write_reply(output.buffer());
                     break BatchEnd::Close;
                 }
@@ -327,7 +327,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if commands > 0 {
             stats.coalescing.serve(seen);
         }
-        if let Some(lookups) = session.lookups().take() {
+        if let Some(lookups) = client.lookups().take() {
             ThreadStats::count(&stats.hits, lookups.hits);
             ThreadStats::count(&stats.misses, lookups.misses);
         }
@@ -342,13 +342,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (bounds, limits) = (&self.bounds, &mut self.limits);
         (limits.max_bulk_len, limits.max_request_len) = (bounds.max_bulk_len, bounds.max_request_len);
         self.parser.set_limits(*limits);
-        self.parser.set_authenticated(self.session.is_authenticated());
+        self.parser.set_authenticated(self.client.is_authenticated());
     }
 
     /// Publishes the client's state to its shared handle.
     fn show(&mut self) {
-        self.session.show();
-        let client_handle = self.session.client_handle();
+        self.client.show();
+        let client_handle = self.client.client_handle();
         client_handle.unread.store(self.input.unread().len(), Relaxed);
         client_handle.pending.store(self.output.len(), Relaxed);
         self.record_buffer_size();
@@ -363,7 +363,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.check_close_reason()?;
         self.host.stats.limits.hit(
             Limit::Output,
-            &self.session.client_handle().peer,
+            &self.client.client_handle().peer,
             self.host.heartbeat_ms(),
         );
         Err(io::ErrorKind::QuotaExceeded.into())

@@ -1,4 +1,4 @@
-//! State shared by the sessions of one server: the catalog, settings, clients, channels and counters.
+//! State shared by the clients of one server: the catalog, settings, client handles, channels and counters.
 
 mod audience;
 mod clients;
@@ -37,7 +37,7 @@ use crate::users::{UserSpec, Users};
 
 pub use clients::ClientInfo;
 
-/// The server settings that sessions need.
+/// The server settings that clients need.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// The listen address, as shown by `INFO` and `CONFIG GET`.
@@ -99,7 +99,7 @@ pub struct ClusterNode {
     pub is_this: bool,
 }
 
-/// State shared by the sessions of one server.
+/// State shared by the clients of one server.
 #[derive(ThreadSafe)]
 pub struct Host {
     pub(crate) catalog: Arc<Catalog>,

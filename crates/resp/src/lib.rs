@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`protocol`] | bytes ↔ arguments and replies; no I/O |
 //! | `command` | the command table; each command *plans* store operations and turns their outcomes into an [`Answer`] |
-//! | [`Session`] | the state of one client; runs commands and transactions; independent of sockets |
+//! | [`Client`] | the state of one client; runs commands and transactions; independent of sockets |
 //! | `connection` | one socket: reads, executes, and writes once per batch |
 //! | [`Server`] | listener, I/O threads, limits, shutdown |
 //!
@@ -18,6 +18,7 @@
 mod answer;
 mod bounds;
 mod broker;
+mod client;
 mod client_handle;
 mod coalescing;
 mod command;
@@ -41,7 +42,6 @@ mod routing;
 mod script;
 mod sentinel;
 mod server;
-mod session;
 mod slowlog;
 mod stats;
 mod subject;
@@ -55,6 +55,7 @@ mod wakeup_queue;
 
 pub use answer::{Answer, HashPart};
 pub use bounds::{Bounds, ClientMemoryLimit, OutputLimit};
+pub use client::{CatchUpFuture, Client, Execution, PendingReply};
 pub use error::RespError;
 pub use eviction_policy::EvictionPolicy;
 pub use failure::Failure;
@@ -63,7 +64,6 @@ pub use keyspace::KeyspaceEvents;
 pub use mnemon_tls::{TlsError, TlsSettings};
 pub use sentinel::{Endpoint, SentinelSettings, SentinelView};
 pub use server::{Server, ServerConfig};
-pub use session::{CatchUpFuture, Execution, PendingReply, Session};
 pub use slowlog::SlowCommand;
 pub use stats::{CommandTotals, FamilyLatency, Stats, Totals};
 pub use users::{Grant, UserSpec};

@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
+use crate::client::Client;
 use crate::client_handle::ClientHandle;
 use crate::command::{Command, flag};
 use crate::protocol::Args;
-use crate::session::Session;
 use crate::slowlog;
 
 /// The monitoring clients, by ID.
@@ -43,12 +43,12 @@ impl Monitors {
     }
 
     /// Reports a command in the format of Redis, which also omits administrative commands.
-    pub(crate) fn publish(&self, session: &Session, command: &Command, args: Args<'_>) {
+    pub(crate) fn publish(&self, client: &Client, command: &Command, args: Args<'_>) {
         if !self.is_any() || command.has(flag::ADMIN) {
             return;
         }
-        let (host, peer) = (session.host(), &session.client_handle().peer);
-        let (now_us, database) = (host.now_us(), session.planned_database());
+        let (host, peer) = (client.host(), &client.client_handle().peer);
+        let (now_us, database) = (host.now_us(), client.planned_database());
         let mut line = format!("+{}.{:06} [{database} {peer}]", now_us / 1_000_000, now_us % 1_000_000);
         for arg in slowlog::shorten(args).as_args().iter() {
             line.push(' ');

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use mnemon_table::WriteMark;
 
 use crate::answer::Answer;
+use crate::client::Client;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, find, flag};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, Version, decode};
-use crate::session::Session;
 
 /// Keyless commands that change nothing, each with its read-only subcommands (an empty list means all of
 /// them). A command that is not listed here counts as a change unless it has the `READONLY` flag.
@@ -42,7 +42,7 @@ impl Host {
     /// Runs one command on the given database as the `default` user. Commands that need a connection, such as
     /// subscriptions and `MULTI`, are rejected.
     pub async fn run_for_operator(self: &Arc<Self>, database: usize, words: &[impl AsRef<[u8]>]) -> Reply {
-        self.run(Session::forwarded(self, database, Version::Resp3), words).await
+        self.run(Client::forwarded(self, database, Version::Resp3), words).await
     }
 
     /// Runs one command on the given database with the table permissions of `user`. `administers` also allows
@@ -55,24 +55,24 @@ impl Host {
         database: usize,
         words: &[impl AsRef<[u8]>],
     ) -> Reply {
-        let mut session = Session::forwarded(self, database, Version::Resp3);
-        if !session.act_for(user.as_bytes(), administers) {
+        let mut client = Client::forwarded(self, database, Version::Resp3);
+        if !client.act_for(user.as_bytes(), administers) {
             return Reply::error("NOPERM the user that you are signed in as no longer exists");
         }
-        self.run(session, words).await
+        self.run(client, words).await
     }
 
-    async fn run(self: &Arc<Self>, mut session: Session, words: &[impl AsRef<[u8]>]) -> Reply {
+    async fn run(self: &Arc<Self>, mut client: Client, words: &[impl AsRef<[u8]>]) -> Reply {
         let args: ArgsBuf = words.iter().collect();
         let args = args.as_args();
         if find(args.name()).is_some_and(needs_connection) {
             return Reply::error("ERR this command needs a dedicated connection; use `mnemon shell`");
         }
         let mut mark = WriteMark::new(&self.catalog);
-        let answer = session.answer(args).await;
-        // A large write runs in another session.
+        let answer = client.answer(args).await;
+        // A large write runs in another client.
         let is_write = find(args.name()).is_some_and(|command| command.has(flag::WRITE));
-        let unsynced = (is_write || session.take_touched()).then(|| self.catalog.unsynced()).flatten();
+        let unsynced = (is_write || client.take_touched()).then(|| self.catalog.unsynced()).flatten();
         for durable in [mark.advance(&self.catalog), unsynced].into_iter().flatten() {
             if let Err(cause) = durable.await {
                 return Reply::error(format!(
@@ -93,14 +93,14 @@ impl Host {
         let command =
             find(args.name()).filter(|command| !needs_connection(command) && !reads(command, args))?;
         if command.has(flag::AUDITED) {
-            return Some(crate::session::auditing::describe(command, args, database));
+            return Some(crate::client::auditing::describe(command, args, database));
         }
         let mut change = command.name.to_uppercase();
         if let Some(subcommand) = command.subcommand(arg(args, 1)) {
             change = format!("{change} {}", subcommand.name.to_uppercase());
         }
-        let session = Session::forwarded(self, database, Version::Resp3);
-        for table in session.touched(command, args) {
+        let client = Client::forwarded(self, database, Version::Resp3);
+        for table in client.touched(command, args) {
             if let Some(name) = std::str::from_utf8(&table).ok().filter(|name| is_name(name)) {
                 change = format!("{change} {name}");
             }

@@ -26,12 +26,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::answer::Answer;
+use crate::client::{PendingReply, tables_of};
 use crate::command::argument::arg;
 use crate::command::{self, Command, Family, Run, Splitting, flag};
 use crate::failure::{Failure, is_cross_group};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
-use crate::session::{PendingReply, tables_of};
 use crate::users::User;
 use call::CommandCall;
 use outbox::{BATCHED_BYTES_MAX, CallKind, FirstAttempt};

@@ -24,12 +24,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::bounds::Bounds;
+use crate::client::Mode;
 use crate::error::RespError;
 use crate::host::{Host, Settings};
 use crate::keyspace::KeyspaceEvents;
 use crate::protocol::Limits;
 use crate::sentinel::SentinelSettings;
-use crate::session::Mode;
 use crate::users::UserSpec;
 use acceptor::Transport;
 pub(crate) use connection_slot::ConnectionSlot;
@@ -239,7 +239,7 @@ impl Server {
         !self.threads.iter().any(JoinHandle::is_finished)
     }
 
-    /// The state shared by the sessions, including settings and counters.
+    /// The state shared by the clients, including settings and counters.
     #[must_use]
     pub fn host(&self) -> &Arc<Host> {
         &self.host

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use crate::client::Lookups;
 use crate::coalescing::Coalescing;
 use crate::limit::{Limit, LimitCounters};
-use crate::session::Lookups;
 use crate::syncing::Syncing;
 use crate::wakeup_queue::WakeupQueue;
 pub(crate) use commands::CommandCounters;

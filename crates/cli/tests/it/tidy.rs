@@ -366,7 +366,7 @@ fn each_file_rule_detects_a_violation() {
 
 #[test]
 fn store_internals_are_rejected_above_the_table_layer() {
-    let listen_address = "crates/resp/src/session.rs";
+    let listen_address = "crates/resp/src/client.rs";
     for reach in [
         "use mnemon_store::Store;",
         "use mnemon_store::{\n    Op, Row,\n    TableReplica,\n};",

@@ -2,11 +2,11 @@
 //! changes them.
 
 use crate::answer::Answer;
+use crate::client::Client;
 use crate::command::argument::{arg, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
 use crate::users::User;
 
 /// The subcommands.
@@ -33,11 +33,11 @@ const HELP: &[&str] = &[
 ];
 
 /// `ACL WHOAMI|LIST|USERS|GETUSER|HELP`
-pub(super) fn acl(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn acl(client: &mut Client, args: Args<'_>) -> Answer {
     let subcommand = arg(args, 1);
-    let users = &session.host().users;
+    let users = &client.host().users;
     if is("WHOAMI", subcommand) {
-        return Reply::bulk(session.user().name().as_bytes()).into();
+        return Reply::bulk(client.user().name().as_bytes()).into();
     }
     if is("USERS", subcommand) {
         let names = users.all().into_iter().map(|user| Reply::bulk(user.name().as_bytes()));

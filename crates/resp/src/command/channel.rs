@@ -4,12 +4,12 @@
 use mnemon_channels::{Audience as _, Kind};
 
 use crate::answer::Answer;
+use crate::client::{Client, Mode, table_of_channel};
 use crate::command::argument::{arg, is};
 use crate::command::entry::Subcommand;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{Mode, Session, table_of_channel};
 
 /// The subcommands of `PUBSUB`.
 pub(super) const PUBSUB_SUBCOMMANDS: &[Subcommand] = &[
@@ -52,40 +52,40 @@ pub(crate) fn channel_closed_message(channel: &[u8], left: usize) -> Answer {
     confirmation("unsubscribe", Some(channel), left)
 }
 
-fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
-    if !session.can_subscribe(kind, names) {
+fn join(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
+    if !client.can_subscribe(kind, names) {
         // Send one error for the whole command, because clients treat an error as its last reply.
         return Answer::error(
             "TOOLARGE too many subscriptions on this connection; use a pattern or another connection",
         );
     }
     if kind == Kind::Channel
-        && let Err(refused) = subscribe_to_tables(session, names)
+        && let Err(refused) = subscribe_to_tables(client, names)
     {
         return refused;
     }
-    let confirm = |name| confirmation(word, Some(name), session.listen(kind, name));
+    let confirm = |name| confirmation(word, Some(name), client.listen(kind, name));
     Answer::Several(names.iter().map(confirm).collect())
 }
 
 /// Subscribes to the table of each `__mnemon__:table:` channel among `channels`. If one table is invalid,
 /// none is subscribed to, because the command can return only one error.
-fn subscribe_to_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer> {
+fn subscribe_to_tables(client: &mut Client, channels: Args<'_>) -> Result<(), Answer> {
     let tables = channels.iter().filter_map(|channel| Some((channel, table_of_channel(channel)?)));
-    let found = tables.map(|(channel, name)| Ok((channel, session.subscribable_table(name)?)));
+    let found = tables.map(|(channel, name)| Ok((channel, client.subscribable_table(name)?)));
     for (channel, table) in found.collect::<Result<Vec<_>, Answer>>()? {
-        session
+        client
             .subscribe_via_channel(channel, table)
             .map_err(|error| error_reply::from_table_error(&error))?;
     }
     Ok(())
 }
 
-fn part(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
+fn part(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
     // Without names, unsubscribe from everything.
-    let all = if names.is_empty() { session.subscribed_names(kind) } else { Vec::new() };
+    let all = if names.is_empty() { client.subscribed_names(kind) } else { Vec::new() };
     let mut leave = |name: Option<&[u8]>| {
-        let left = session.ignore(kind, name.unwrap_or_default());
+        let left = client.ignore(kind, name.unwrap_or_default());
         confirmation(word, name, left)
     };
     // Messages published earlier must be sent before the confirmation, and none after it.
@@ -94,39 +94,39 @@ fn part(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) 
         [] => names.iter().map(|name| leave(Some(name))).collect(),
         all => all.iter().map(|name| leave(Some(name))).collect(),
     };
-    let mut answers = session.take_messages();
+    let mut answers = client.take_messages();
     answers.extend(farewells);
     Answer::Several(answers)
 }
 
 /// `SUBSCRIBE channel [channel ...]`
-pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    join(session, Kind::Channel, "subscribe", args.skip(1))
+pub(super) fn subscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    join(client, Kind::Channel, "subscribe", args.skip(1))
 }
 
 /// `UNSUBSCRIBE [channel ...]`
-pub(super) fn unsubscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    part(session, Kind::Channel, "unsubscribe", args.skip(1))
+pub(super) fn unsubscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    part(client, Kind::Channel, "unsubscribe", args.skip(1))
 }
 
 /// `PSUBSCRIBE pattern [pattern ...]`
-pub(super) fn psubscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    join(session, Kind::Pattern, "psubscribe", args.skip(1))
+pub(super) fn psubscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    join(client, Kind::Pattern, "psubscribe", args.skip(1))
 }
 
 /// `PUNSUBSCRIBE [pattern ...]`
-pub(super) fn punsubscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    part(session, Kind::Pattern, "punsubscribe", args.skip(1))
+pub(super) fn punsubscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    part(client, Kind::Pattern, "punsubscribe", args.skip(1))
 }
 
 /// `SSUBSCRIBE shardchannel [shardchannel ...]`
-pub(super) fn ssubscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    join(session, Kind::Shard, "ssubscribe", args.skip(1))
+pub(super) fn ssubscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    join(client, Kind::Shard, "ssubscribe", args.skip(1))
 }
 
 /// `SUNSUBSCRIBE [shardchannel ...]`
-pub(super) fn sunsubscribe(session: &mut Session, args: Args<'_>) -> Answer {
-    part(session, Kind::Shard, "sunsubscribe", args.skip(1))
+pub(super) fn sunsubscribe(client: &mut Client, args: Args<'_>) -> Answer {
+    part(client, Kind::Shard, "sunsubscribe", args.skip(1))
 }
 
 /// `PUBLISH channel message`
@@ -140,10 +140,10 @@ pub(super) fn spublish(host: &Host, args: Args<'_>) -> Answer {
 }
 
 /// `PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP`
-pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
-    let host = session.host();
+pub(super) fn pubsub(client: &mut Client, args: Args<'_>) -> Answer {
+    let host = client.host();
     // Redis Cluster clients ask every node and add up the replies.
-    let remote = (session.mode() != Mode::Cluster).then_some(host.channels().remote());
+    let remote = (client.mode() != Mode::Cluster).then_some(host.channels().remote());
     let names = |kind: Kind, pattern: Option<&[u8]>| {
         let mut names = host.channels().names(kind, pattern);
         names.extend(remote.into_iter().flat_map(|remote| remote.names(kind, pattern)));
@@ -151,7 +151,7 @@ pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
         names.dedup();
         names
     };
-    let rights = session.user().rights();
+    let rights = client.user().rights();
     let is_visible =
         |kind, channel: &[u8]| rights.as_ref().is_none_or(|rights| rights.may_subscribe(kind, channel));
     let subcommand = arg(args, 1);

@@ -8,13 +8,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::answer::Answer;
+use crate::client::{Client, ReplyMode};
 use crate::command::argument::{arg, integer, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{ReplyMode, Session};
 pub(crate) use listing::{command_code, command_name};
 
 /// The subcommands.
@@ -105,38 +105,38 @@ pub(super) fn check_name(name: &[u8]) -> Result<(), Answer> {
 }
 
 /// `CLIENT` and its subcommands
-pub(super) fn client(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn client(client: &mut Client, args: Args<'_>) -> Answer {
     let Some(subcommand) = args.get(1) else { return error_reply::SYNTAX };
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"id" => Answer::Int(i64::try_from(session.id()).unwrap_or(i64::MAX)),
-        b"getname" if session.name().is_empty() => Answer::NULL,
-        b"getname" => Reply::bulk(session.name()).into(),
-        b"setname" => set_name(session, arg(args, 2)),
-        b"setinfo" => set_info(session, arg(args, 2), arg(args, 3)),
-        b"info" => listing::info(session),
-        b"list" => listing::list(session, args.skip(2)),
-        b"kill" => kill::kill(session, args.skip(2)),
-        b"reply" => reply(session, arg(args, 2)),
-        b"no-evict" => set_flag(&session.client_handle().no_evict, arg(args, 2)),
-        b"no-touch" => set_flag(&session.client_handle().no_touch, arg(args, 2)),
-        b"pause" => pause(session.host(), args.skip(2)),
+        b"id" => Answer::Int(i64::try_from(client.id()).unwrap_or(i64::MAX)),
+        b"getname" if client.name().is_empty() => Answer::NULL,
+        b"getname" => Reply::bulk(client.name()).into(),
+        b"setname" => set_name(client, arg(args, 2)),
+        b"setinfo" => set_info(client, arg(args, 2), arg(args, 3)),
+        b"info" => listing::info(client),
+        b"list" => listing::list(client, args.skip(2)),
+        b"kill" => kill::kill(client, args.skip(2)),
+        b"reply" => reply(client, arg(args, 2)),
+        b"no-evict" => set_flag(&client.client_handle().no_evict, arg(args, 2)),
+        b"no-touch" => set_flag(&client.client_handle().no_touch, arg(args, 2)),
+        b"pause" => pause(client.host(), args.skip(2)),
         b"unpause" => {
-            session.host().pause.end();
+            client.host().pause.end();
             Answer::OK
         }
-        b"unblock" => unblock(session.host(), args.skip(2)),
-        b"getredir" => tracking::redirection(session).into(),
-        b"trackinginfo" => tracking::info(session),
-        b"tracking" => tracking::tracking(session, args.skip(2)).err().unwrap_or(Answer::OK),
-        b"caching" => tracking::caching(session, arg(args, 2)),
+        b"unblock" => unblock(client.host(), args.skip(2)),
+        b"getredir" => tracking::redirection(client).into(),
+        b"trackinginfo" => tracking::info(client),
+        b"tracking" => tracking::tracking(client, args.skip(2)).err().unwrap_or(Answer::OK),
+        b"caching" => tracking::caching(client, arg(args, 2)),
         _ => channel::help(HELP),
     }
 }
 
-fn set_name(session: &mut Session, name: &[u8]) -> Answer {
+fn set_name(client: &mut Client, name: &[u8]) -> Answer {
     match check_name(name) {
         Ok(()) => {
-            session.client_handle().set_name(name);
+            client.client_handle().set_name(name);
             Answer::OK
         }
         Err(refusal) => refusal,
@@ -144,7 +144,7 @@ fn set_name(session: &mut Session, name: &[u8]) -> Answer {
 }
 
 /// `CLIENT SETINFO LIB-NAME|LIB-VER value`
-fn set_info(session: &Session, attribute: &[u8], value: &[u8]) -> Answer {
+fn set_info(client: &Client, attribute: &[u8], value: &[u8]) -> Answer {
     if !is("LIB-NAME", attribute) && !is("LIB-VER", attribute) {
         return error_reply::with_quoted_input("ERR Unrecognized option '", attribute, "'");
     }
@@ -152,22 +152,22 @@ fn set_info(session: &Session, attribute: &[u8], value: &[u8]) -> Answer {
         let text = " cannot contain spaces, newlines or special characters.";
         return error_reply::with_quoted_input("ERR ", attribute, text);
     }
-    let mut library = session.client_handle().library.lock();
+    let mut library = client.client_handle().library.lock();
     let field = if is("LIB-NAME", attribute) { &mut library.0 } else { &mut library.1 };
     *field = String::from_utf8_lossy(value).into();
     Answer::OK
 }
 
-fn reply(session: &mut Session, how: &[u8]) -> Answer {
+fn reply(client: &mut Client, how: &[u8]) -> Answer {
     if is("ON", how) {
-        session.set_reply_mode(ReplyMode::On);
+        client.set_reply_mode(ReplyMode::On);
         return Answer::OK;
     }
     if is("OFF", how) {
-        session.set_reply_mode(ReplyMode::Off);
+        client.set_reply_mode(ReplyMode::Off);
     } else if is("SKIP", how) {
-        if session.reply_mode() != ReplyMode::Off {
-            session.set_reply_mode(ReplyMode::SkipNext);
+        if client.reply_mode() != ReplyMode::Off {
+            client.set_reply_mode(ReplyMode::SkipNext);
         }
     } else {
         return error_reply::SYNTAX;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use mnemon_table::{Partitioned, SLOTS, slot};
 
 use crate::answer::Answer;
+use crate::client::{Client, Mode};
 use crate::command::Context;
 use crate::command::argument::{arg, integer, is};
 use crate::command::entry::Subcommand;
@@ -13,7 +14,6 @@ use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
 use crate::host::{ClusterMap, ClusterNode};
 use crate::protocol::{Args, Reply};
-use crate::session::{Mode, Session};
 
 const DISABLED: Answer = Answer::error("ERR This instance has cluster support disabled");
 
@@ -39,19 +39,19 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
 }
 
 /// `READONLY`: serves reads from the local replica without contacting other nodes.
-pub(super) fn read_only(session: &mut Session, _: Args<'_>) -> Answer {
-    session.read_here(true);
+pub(super) fn read_only(client: &mut Client, _: Args<'_>) -> Answer {
+    client.read_here(true);
     Answer::OK
 }
 
 /// `ASKING`
-pub(super) fn asking(session: &mut Session, _: Args<'_>) -> Answer {
-    if session.mode() == Mode::Cluster { Answer::OK } else { DISABLED }
+pub(super) fn asking(client: &mut Client, _: Args<'_>) -> Answer {
+    if client.mode() == Mode::Cluster { Answer::OK } else { DISABLED }
 }
 
 /// `READWRITE`
-pub(super) fn read_write(session: &mut Session, _: Args<'_>) -> Answer {
-    session.read_here(false);
+pub(super) fn read_write(client: &mut Client, _: Args<'_>) -> Answer {
+    client.read_here(false);
     Answer::OK
 }
 
@@ -96,14 +96,14 @@ fn number(number: usize) -> Reply {
 }
 
 /// `CLUSTER` and its subcommands.
-pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
-    if session.mode() != Mode::Cluster {
+pub(super) fn cluster(client: &mut Client, args: Args<'_>) -> Answer {
+    if client.mode() != Mode::Cluster {
         return DISABLED;
     }
     if is("KEYSLOT", arg(args, 1)) {
         return Answer::Int(slot(arg(args, 2)).into());
     }
-    let host = session.host();
+    let host = client.host();
     let of: Option<Arc<Partitioned>> = host.catalog.partitioned(0);
     let names = of.as_ref().map(|of| of.names().to_vec()).unwrap_or_default();
     let map = host.topology().map(|topology| topology.map(&names)).unwrap_or_default();

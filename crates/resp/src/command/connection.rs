@@ -1,21 +1,21 @@
 //! Connection commands: handshake, authentication, database selection and closing.
 
 use crate::answer::Answer;
+use crate::client::{Client, Execution, Mode};
 use crate::command::argument::{self, arg, integer, is};
 use crate::command::client;
 use crate::error_reply;
 use crate::protocol::{Args, Reply, Version};
-use crate::session::{Execution, Mode, Session};
 
 /// The Redis version that the server reports. redis-py refuses client-side caching below 7.4.
 pub(crate) const REDIS_VERSION: &str = "7.4.0";
 
 /// `PING [message]`
-pub(super) fn ping(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn ping(client: &mut Client, args: Args<'_>) -> Answer {
     if args.len() > 2 {
         return error_reply::arity("ping");
     }
-    if session.is_subscriber() {
+    if client.is_subscriber() {
         return Reply::Array(vec![Reply::StaticBulk("pong"), Reply::bulk(arg(args, 1))]).into();
     }
     match args.get(1) {
@@ -25,7 +25,7 @@ pub(super) fn ping(session: &mut Session, args: Args<'_>) -> Answer {
 }
 
 /// `ECHO message`
-pub(super) fn echo(_: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn echo(_: &mut Client, args: Args<'_>) -> Answer {
     Reply::bulk(arg(args, 1)).into()
 }
 
@@ -38,13 +38,13 @@ pub(crate) fn selected(args: Args<'_>) -> Result<usize, Answer> {
 }
 
 /// `SELECT index`
-pub(super) fn select(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn select(client: &mut Client, args: Args<'_>) -> Answer {
     match selected(args) {
-        Ok(1..) if session.mode() == Mode::Cluster => {
+        Ok(1..) if client.mode() == Mode::Cluster => {
             Answer::error("ERR SELECT is not allowed in cluster mode")
         }
         Ok(number) => {
-            session.select(number);
+            client.select(number);
             Answer::OK
         }
         Err(refusal) => refusal,
@@ -60,17 +60,17 @@ struct HelloArgs<'a> {
 }
 
 /// `HELLO [protover [AUTH username password] [SETNAME clientname]]`
-pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn hello(client: &mut Client, args: Args<'_>) -> Answer {
     let greeting = match parse_hello(args) {
         Ok(greeting) => greeting,
         Err(refusal) => return refusal,
     };
     if let Some((user, password)) = greeting.credentials
-        && !session.authenticate(user, password)
+        && !client.authenticate(user, password)
     {
         return error_reply::WRONG_PASSWORD;
     }
-    if !session.is_authenticated() {
+    if !client.is_authenticated() {
         return Answer::error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> \
              AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol \
@@ -78,19 +78,19 @@ pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
         );
     }
     if let Some(name) = greeting.name {
-        session.client_handle().set_name(name);
+        client.client_handle().set_name(name);
     }
     if let Some(version) = greeting.version {
-        session.set_version(version);
+        client.set_version(version);
     }
-    let version = if session.version() == Version::Resp3 { 3 } else { 2 };
+    let version = if client.version() == Version::Resp3 { 3 } else { 2 };
     let facts = [
         ("server", Reply::StaticBulk("redis")),
         ("version", Reply::StaticBulk(REDIS_VERSION)),
         ("proto", Reply::Int(version)),
-        ("id", Reply::Int(i64::try_from(session.id()).unwrap_or(i64::MAX))),
-        ("mode", Reply::StaticBulk(if session.mode() == Mode::Sentinel { "sentinel" } else { "standalone" })),
-        ("role", Reply::StaticBulk(if session.host().replica_of().is_some() { "replica" } else { "master" })),
+        ("id", Reply::Int(i64::try_from(client.id()).unwrap_or(i64::MAX))),
+        ("mode", Reply::StaticBulk(if client.mode() == Mode::Sentinel { "sentinel" } else { "standalone" })),
+        ("role", Reply::StaticBulk(if client.host().replica_of().is_some() { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()
@@ -125,9 +125,9 @@ fn parse_hello(args: Args<'_>) -> Result<HelloArgs<'_>, Answer> {
 }
 
 /// `AUTH [username] password`
-pub(super) fn auth(session: &mut Session, args: Args<'_>) -> Answer {
+pub(super) fn auth(client: &mut Client, args: Args<'_>) -> Answer {
     let (user, password) = match args.len() {
-        2 if !session.host().users.need_password() => {
+        2 if !client.host().users.need_password() => {
             return Answer::error(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                  your configuration is correct?",
@@ -137,18 +137,18 @@ pub(super) fn auth(session: &mut Session, args: Args<'_>) -> Answer {
         3 => (arg(args, 1), arg(args, 2)),
         _ => return error_reply::SYNTAX,
     };
-    if session.authenticate(user, password) { Answer::OK } else { error_reply::WRONG_PASSWORD }
+    if client.authenticate(user, password) { Answer::OK } else { error_reply::WRONG_PASSWORD }
 }
 
 /// `QUIT`
-pub(super) fn quit(session: &mut Session, _: Args<'_>) -> Execution {
-    session.close();
+pub(super) fn quit(client: &mut Client, _: Args<'_>) -> Execution {
+    client.close();
     Execution::Done(Answer::OK)
 }
 
 /// `RESET`
-pub(super) fn reset(session: &mut Session, _: Args<'_>) -> Execution {
-    session.reset();
+pub(super) fn reset(client: &mut Client, _: Args<'_>) -> Execution {
+    client.reset();
     Execution::Done(Answer::Static(b"+RESET\r\n"))
 }
 

@@ -1,5 +1,6 @@
 //! An entry of the command table: a command's name, arguments and properties.
 
+use crate::client::{Client, Execution};
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
 use crate::command::sort::store_key_index;
@@ -8,7 +9,6 @@ use crate::command::table_schema::SchemaFuture;
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::script::workspace::Workspace;
-use crate::session::{Execution, Session};
 
 /// Flags of commands, in the order in which `COMMAND` lists them.
 pub(crate) mod flag {
@@ -160,14 +160,14 @@ pub(crate) enum MovableKeys {
 pub(crate) enum Run {
     /// Reads or writes rows by building a plan.
     Data(for<'a> fn(&Context<'_>, Args<'a>) -> Plan<'a>),
-    /// Acts on the session or the server. Replies immediately, also inside `EXEC`.
-    Session(fn(&mut Session, Args<'_>) -> crate::Answer),
+    /// Acts on the client or the server. Replies immediately, also inside `EXEC`.
+    Client(fn(&mut Client, Args<'_>) -> crate::Answer),
     /// Acts on the server. Replies immediately; inside `EXEC` it runs once the transaction has committed.
     Host(fn(&Host, Args<'_>) -> crate::Answer),
-    /// Changes the session's mode, as `EXEC` and `QUIT` do. Never queued by `MULTI`.
-    Control(fn(&mut Session, Args<'_>) -> Execution),
+    /// Changes the client's mode, as `EXEC` and `QUIT` do. Never queued by `MULTI`.
+    Control(fn(&mut Client, Args<'_>) -> Execution),
     /// Runs a script. Inside `MULTI` it runs together with the other commands.
-    Script(fn(&mut Session, Args<'_>) -> Execution),
+    Script(fn(&mut Client, Args<'_>) -> Execution),
     /// Runs a command whose keys depend on the values it reads, such as `SORT`, or that must queue for a contended
     /// key, such as `PFADD`. All its steps form one commit.
     Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),

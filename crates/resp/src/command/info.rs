@@ -11,12 +11,12 @@ use mnemon_table::schema::Storage;
 use mnemon_table::{DATABASES, Table};
 
 use crate::answer::Answer;
+use crate::client::{Client, Execution, Mode};
 use crate::command::argument::is;
 use crate::command::connection::REDIS_VERSION;
 use crate::command::replication::{effective_durability, role};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{Execution, Mode, Session};
 use crate::users::User;
 
 /// A section: its name, whether `INFO` shows it by default, and the function that writes it.
@@ -40,18 +40,18 @@ const SECTIONS: [Section; 14] = [
 ];
 
 /// `INFO [section [section ...]]`
-pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
-    render(session.host(), session.user(), &requested_sections(args), session.mode())
+pub(super) fn info(client: &mut Client, args: Args<'_>) -> Answer {
+    render(client.host(), client.user(), &requested_sections(args), client.mode())
 }
 
 /// Like `info`, but first fetches the sizes of remote databases, for at most a second. Returns `None` if the reply
 /// needs none.
-pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Execution> {
+pub(crate) fn with_remote_sizes(client: &Client, args: Args<'_>) -> Option<Execution> {
     let sections = requested_sections(args);
-    if session.mode() != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
+    if client.mode() != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
         return None;
     }
-    let (host, user) = (session.host().clone(), session.user().clone());
+    let (host, user) = (client.host().clone(), client.user().clone());
     let remote: Vec<_> = (0..DATABASES).filter_map(|number| remote_database(&host, number)).collect();
     if remote.is_empty() {
         return None;

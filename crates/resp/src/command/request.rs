@@ -8,12 +8,12 @@ use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, lim
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::client::PendingReply;
 use crate::command::key::walk::KeyQuery;
 use crate::command::record;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::writer;
-use crate::session::PendingReply;
 
 /// Maximum number of records read on the I/O thread. Larger reads may be slow and run on a blocking thread.
 const MAX_INLINE_RECORDS: usize = 256;

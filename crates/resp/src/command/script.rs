@@ -8,6 +8,7 @@ use super::argument::{arg, integer, is};
 use super::channel::help;
 use super::entry::Subcommand;
 use crate::answer::Answer;
+use crate::client::{Client, Execution};
 use crate::error_reply;
 use crate::failure::Failure;
 use crate::host::Host;
@@ -16,7 +17,6 @@ use crate::script::CachedScript;
 use crate::script::run::{Work, refused};
 use crate::script::sequence::is_sequence;
 use crate::script::sharing::Change;
-use crate::session::{Execution, Session};
 
 /// The subcommands of `SCRIPT`.
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
@@ -84,10 +84,10 @@ pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
 }
 
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`
-pub(super) fn eval(session: &mut Session, args: Args<'_>) -> Execution {
-    match parse_script_call(session.host(), args) {
-        Ok(call) => session.run_steps(Work::Script(call), args),
-        Err(_) if is_sequence(args) => session.run_steps(Work::Sequence, args),
+pub(super) fn eval(client: &mut Client, args: Args<'_>) -> Execution {
+    match parse_script_call(client.host(), args) {
+        Ok(call) => client.run_steps(Work::Script(call), args),
+        Err(_) if is_sequence(args) => client.run_steps(Work::Sequence, args),
         Err(refusal) => Execution::Done(refusal),
     }
 }

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use crate::answer::Answer;
+use crate::client::{Client, Mode};
 use crate::command::argument::arg;
 use crate::command::channel::help;
 use crate::command::entry::Subcommand;
 use crate::protocol::{Args, Reply};
 use crate::sentinel::{Endpoint, Instance, Sentinel};
-use crate::session::{Mode, Session};
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "get-master-addr-by-name", arity: 3 },
@@ -60,11 +60,11 @@ struct Layout {
 }
 
 impl Layout {
-    fn of(session: &Session, sentinel: &Sentinel) -> Self {
-        let (host, (ready, is_ready)) = (session.host(), sentinel.ready_nodes());
+    fn of(client: &Client, sentinel: &Sentinel) -> Self {
+        let (host, (ready, is_ready)) = (client.host(), sentinel.ready_nodes());
         // The client is known to reach this host.
-        let local: SocketAddr = session.client_handle().local.parse().unwrap_or(host.addr);
-        let port = if session.mode() == Mode::Sentinel { host.addr.port() } else { local.port() };
+        let local: SocketAddr = client.client_handle().local.parse().unwrap_or(host.addr);
+        let port = if client.mode() == Mode::Sentinel { host.addr.port() } else { local.port() };
         let address =
             sentinel.settings.announced.clone().unwrap_or((local.ip().to_canonical().to_string(), port));
         let own = Instance { id: host.run_id.clone(), sentinel: address.clone(), address, is_this: true };
@@ -131,13 +131,13 @@ fn describe(
     )
 }
 
-pub(super) fn sentinel(session: &mut Session, args: Args<'_>) -> Answer {
-    let Some(sentinel) = &session.host().sentinel else {
+pub(super) fn sentinel(client: &mut Client, args: Args<'_>) -> Answer {
+    let Some(sentinel) = &client.host().sentinel else {
         return Answer::error(
             "ERR this node does not answer Sentinel clients; start it with --sentinel NAME",
         );
     };
-    let (name, layout) = (&sentinel.settings.name, Layout::of(session, sentinel));
+    let (name, layout) = (&sentinel.settings.name, Layout::of(client, sentinel));
     let (is_known, (host, port)) = (arg(args, 2) == name.as_bytes(), &layout.master.address);
     Answer::from(match arg(args, 1).to_ascii_lowercase().as_slice() {
         b"help" => return help(HELP),
@@ -156,10 +156,10 @@ pub(super) fn sentinel(session: &mut Session, args: Args<'_>) -> Answer {
 }
 
 /// `ROLE`. Every node accepts writes, so it is a master unless Sentinel clients expect otherwise.
-pub(super) fn role(session: &mut Session, _: Args<'_>) -> Answer {
-    let (host, word) = (session.host(), Reply::StaticBulk);
+pub(super) fn role(client: &mut Client, _: Args<'_>) -> Answer {
+    let (host, word) = (client.host(), Reply::StaticBulk);
     Answer::from(Reply::Array(
-        match (host.sentinel.as_ref().filter(|_| session.mode() == Mode::Sentinel), host.replica_of()) {
+        match (host.sentinel.as_ref().filter(|_| client.mode() == Mode::Sentinel), host.replica_of()) {
             (Some(sentinel), _) => {
                 vec![word("sentinel"), Reply::Array(vec![Reply::bulk(&sentinel.settings.name)])]
             }

@@ -1,13 +1,13 @@
 //! Server commands: the time, and stubs for commands that tools call.
 
 use crate::answer::Answer;
+use crate::client::{Client, Execution};
 use crate::command::argument::{arg, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::{Execution, Session};
 
 /// `TIME`: the wall-clock time that is used for expiry, accurate to a millisecond.
 pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
@@ -17,8 +17,8 @@ pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
 }
 
 /// `DEBUG` can stop or crash a server. Redis rejects it unless it is enabled; here it is always rejected.
-pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
-    session.fail_transaction();
+pub(super) fn debug(client: &mut Client, _: Args<'_>) -> Execution {
+    client.fail_transaction();
     Execution::Done(Answer::error(
         "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from \
          a local connection, otherwise you need to set this option in the configuration file, and then restart \
@@ -27,8 +27,8 @@ pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
 }
 
 /// `MONITOR`
-pub(super) fn monitor(session: &mut Session, _: Args<'_>) -> Answer {
-    session.set_monitor(true);
+pub(super) fn monitor(client: &mut Client, _: Args<'_>) -> Answer {
+    client.set_monitor(true);
     Answer::OK
 }
 

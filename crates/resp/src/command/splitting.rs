@@ -7,7 +7,7 @@
 pub(crate) enum Splitting {
     /// The command is one call, so all its rows must be in one partition.
     Never,
-    /// The command needs no call, because it acts on the session or contacts the table's nodes itself.
+    /// The command needs no call, because it acts on the client or contacts the table's nodes itself.
     AnyNode,
 
     /// Each partition receives its keys, and the counts are added up.

@@ -17,14 +17,14 @@ use mnemon_table::{Detail, Event, Table, TableError};
 use mnemon_term::{Term, TermRef, json};
 
 use crate::answer::Answer;
+use crate::client::{Client, Execution, NewSubscription};
 use crate::command::argument::{arg, is};
 use crate::command::record;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
-use crate::session::{Execution, NewSubscription, Session};
 
 /// `T.SUBSCRIBE table [DETAILED]`
-pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
+pub(super) fn subscribe(client: &mut Client, args: Args<'_>) -> Execution {
     let detail = match args.get(2) {
         None => None,
         Some(option) if is("DETAILED", option) && args.len() == 3 => Some(Detail::Detailed),
@@ -33,14 +33,14 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
             return Execution::Done(error_reply::with_quoted_input("ERR unknown option '", option, after));
         }
     };
-    let followed = session.subscribable_table(arg(args, 1)).and_then(|table| {
-        session.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
+    let followed = client.subscribable_table(arg(args, 1)).and_then(|table| {
+        client.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
     });
     let NewSubscription { name, clock, start } = match followed {
         Ok(followed) => followed,
         Err(refusal) => return Execution::Done(refusal),
     };
-    let count = Reply::Int(i64::try_from(session.subscriptions()).unwrap_or(i64::MAX));
+    let count = Reply::Int(i64::try_from(client.subscriptions()).unwrap_or(i64::MAX));
     let clock = Reply::Int(i64::try_from(clock).unwrap_or(i64::MAX));
     let answer = Reply::Array(vec![Reply::StaticBulk("t.subscribe"), Reply::bulk(name), count, clock]);
     match start {
@@ -54,15 +54,15 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
 }
 
 /// `T.UNSUBSCRIBE [table ...]`: without tables, all.
-pub(super) fn unsubscribe(session: &mut Session, args: Args<'_>) -> Execution {
+pub(super) fn unsubscribe(client: &mut Client, args: Args<'_>) -> Execution {
     let names: Vec<String> = if args.len() > 1 {
         args.skip(1).iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
     } else {
-        session.followed()
+        client.followed()
     };
-    names.iter().for_each(|name| session.unfollow(name));
+    names.iter().for_each(|name| client.unfollow(name));
     let mut names = names.into_iter();
-    let mut parts = ended(names.next(), session.subscriptions());
+    let mut parts = ended(names.next(), client.subscriptions());
     parts.extend(names.map(Reply::bulk));
     Execution::Done(Reply::Array(parts).into())
 }

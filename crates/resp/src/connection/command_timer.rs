@@ -13,10 +13,10 @@ use super::measurement::Measurement;
 use super::sampler::Sampler;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::client::{Client, Execution};
 use crate::command::{COMMANDS, Found, flag};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
-use crate::session::{Execution, Session};
 use crate::stats::ThreadStats;
 use crate::{slowlog, subject};
 
@@ -97,43 +97,43 @@ impl CommandTimer {
     pub(super) fn end(
         &mut self,
         timing: Option<Timing>,
-        session: &Session,
+        client: &Client,
         args: Args<'_>,
         execution: &Execution,
         stats: &ThreadStats,
         bounds: &Bounds,
     ) -> Option<PendingTiming> {
-        let (place, _) = session.last_command();
+        let (place, _) = client.last_command();
         if let Execution::Done(answer) = execution {
-            stats.per_command.count(place, answer.is_error(), session.was_refused());
-            session.host().stats.errors.note(answer);
+            stats.per_command.count(place, answer.is_error(), client.was_refused());
+            client.host().stats.errors.note(answer);
             // The first write of a batch stands in the slow log for all that share its sync.
             let is_write = || COMMANDS.get(place).is_some_and(|command| command.has(flag::WRITE));
-            if timing.is_none() && !(session.may_need_sync() && self.unsynced.is_empty() && is_write()) {
+            if timing.is_none() && !(client.may_need_sync() && self.unsynced.is_empty() && is_write()) {
                 return None;
             }
         }
-        self.end_timed(timing, session, args, execution, stats, bounds)
+        self.end_timed(timing, client, args, execution, stats, bounds)
     }
 
     fn end_timed(
         &mut self,
         timing: Option<Timing>,
-        session: &Session,
+        client: &Client,
         args: Args<'_>,
         execution: &Execution,
         stats: &ThreadStats,
         bounds: &Bounds,
     ) -> Option<PendingTiming> {
-        let ((place, _), database) = (session.last_command(), session.planned_database());
+        let ((place, _), database) = (client.last_command(), client.planned_database());
         let mut pending = None;
         match execution {
             Execution::Done(answer) => {
                 let measurement = self.measure(timing, (place, database), answer.is_error());
-                if session.may_need_sync() {
+                if client.may_need_sync() {
                     self.unsynced.push((measurement, slowlog::shorten(args)));
                 } else {
-                    measurement.record(session, stats, bounds, args, || slowlog::shorten(args));
+                    measurement.record(client, stats, bounds, args, || slowlog::shorten(args));
                 }
             }
             Execution::Later(_) => {
@@ -144,16 +144,16 @@ impl CommandTimer {
             Execution::Waiting(_) => {
                 stats.per_command.count(place, false, false);
                 self.measure(None, (place, database), false)
-                    .trace(session, "blocked", || slowlog::shorten(args));
+                    .trace(client, "blocked", || slowlog::shorten(args));
             }
             Execution::Behind(_) => {
                 self.postpone(timing);
                 return None;
             }
         }
-        if let Some((timing, command)) = timing.zip(COMMANDS.get(place)).filter(|_| !session.was_refused()) {
-            session.host().monitors.publish(session, command, args);
-            subject::record_access(&session.host().catalog, (command, args), database, timing.sample_weight);
+        if let Some((timing, command)) = timing.zip(COMMANDS.get(place)).filter(|_| !client.was_refused()) {
+            client.host().monitors.publish(client, command, args);
+            subject::record_access(&client.host().catalog, (command, args), database, timing.sample_weight);
         }
         pending
     }
@@ -162,30 +162,30 @@ impl CommandTimer {
     pub(super) fn end_later(
         &self,
         slow: Option<PendingTiming>,
-        session: &Session,
+        client: &Client,
         answer: &Answer,
         stats: &ThreadStats,
         bounds: &Bounds,
     ) {
         let Some(PendingTiming { timing, place, database, args }) = slow else { return };
         stats.per_command.count(place, answer.is_error(), false);
-        session.host().stats.errors.note(answer);
+        client.host().stats.errors.note(answer);
         let measurement = self.measure(Some(timing), (place, database), answer.is_error());
-        measurement.record(session, stats, bounds, args.as_args(), || args.clone());
+        measurement.record(client, stats, bounds, args.as_args(), || args.clone());
     }
 
     /// Records the commands whose replies have waited for a sync.
     pub(super) fn end_unsynced(
         &mut self,
         waited: Duration,
-        session: &Session,
+        client: &Client,
         stats: &ThreadStats,
         bounds: &Bounds,
     ) {
         for (mut measurement, args) in std::mem::take(&mut self.unsynced) {
             measurement.took += waited;
             measurement.waits.charge(Wait::Disk, waited);
-            measurement.record(session, stats, bounds, args.as_args(), || args.clone());
+            measurement.record(client, stats, bounds, args.as_args(), || args.clone());
         }
     }
 

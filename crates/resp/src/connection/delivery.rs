@@ -9,10 +9,10 @@ use super::Connection;
 use super::output::Output;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::client::Client;
 use crate::client_handle::CloseReason;
 use crate::long_work::aside;
 use crate::protocol::Reply;
-use crate::session::Session;
 
 /// Replies of at least this many bytes take milliseconds to encode.
 const LONG: usize = 1 << 20;
@@ -34,8 +34,8 @@ pub(super) enum EncodeResult {
 
 /// Appends a reply to the output buffer if it is quick to encode.
 #[inline]
-pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds: &Bounds) -> EncodeResult {
-    let hard = if session.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
+pub(super) fn put(answer: Answer, client: &Client, output: &mut Output, bounds: &Bounds) -> EncodeResult {
+    let hard = if client.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
     let hard = if output.awaits_write { bounds.output_after_write(hard) } else { hard };
     let (weight, is_long) = match &answer {
         Answer::Body(row) => (row.body().len(), row.body().len() >= LONG_COPY),
@@ -48,7 +48,7 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
         Answer::Encoded(bytes) => (bytes.len(), bytes.len() >= LONG && output.len() > 0),
         Answer::Reply(Reply::Array(parts)) => (0, parts.len() >= LONG_ARRAY),
         answer if bounds.disconnect_on_outage && answer.is_outage() => {
-            session.client_handle().order(CloseReason::Outage);
+            client.client_handle().order(CloseReason::Outage);
             return EncodeResult::Disconnect;
         }
         _ => (0, false),
@@ -62,7 +62,7 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
     }
     match answer {
         Answer::Encoded(bytes) => output.append_owned(bytes),
-        answer => answer.write(session.version(), output.buffer()),
+        answer => answer.write(client.version(), output.buffer()),
     }
     if hard == 0 || output.len() <= hard { EncodeResult::Done } else { EncodeResult::Disconnect }
 }
@@ -72,19 +72,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// large reply is encoded on another thread, and earlier replies are flushed first.
     pub(super) async fn deliver(&mut self, answer: Answer) -> io::Result<Option<usize>> {
         let first = self.output.end();
-        let answer = match put(answer, &self.session, &mut self.output, &self.bounds) {
+        let answer = match put(answer, &self.client, &mut self.output, &self.bounds) {
             EncodeResult::Done => return Ok(Some(first)),
             EncodeResult::Disconnect => return Ok(None),
             EncodeResult::Long(answer @ Answer::Encoded(_)) => answer,
             EncodeResult::Long(answer) => {
-                let version = self.session.version();
+                let version = self.client.version();
                 self.wait_while_flushing(Box::pin(aside(move || Answer::Encoded(answer.to_bytes(version)))))
                     .await?
             }
         };
         self.flush().await?;
         let first = self.output.end();
-        let put = put(answer, &self.session, &mut self.output, &self.bounds);
+        let put = put(answer, &self.client, &mut self.output, &self.bounds);
         Ok(matches!(put, EncodeResult::Done).then_some(first))
     }
 }
@@ -112,14 +112,14 @@ mod tests {
     #[test]
     fn a_large_hash_is_left_to_another_thread() {
         let (host, mut output) = (host(), Output::default());
-        let session = Session::new(host.clone(), "test");
+        let client = Client::new(host.clone(), "test");
         let mut put_hash = |fields: usize| {
             let mut hash = Hash::default();
             for field in 0..fields {
                 hash.insert(&field.to_le_bytes(), b"v");
             }
             let row = Row::collection(1, None, b"h", Arc::new(Collection::Hash(hash)));
-            put(Answer::Hash(row, HashPart::All), &session, &mut output, &host.bounds())
+            put(Answer::Hash(row, HashPart::All), &client, &mut output, &host.bounds())
         };
         assert!(matches!(put_hash(100), EncodeResult::Done));
         assert!(matches!(put_hash(100_000), EncodeResult::Long(_)));

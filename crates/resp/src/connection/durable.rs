@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits until everything the session has accessed since the last call is as durable as its tables require. If the
+    /// Waits until everything the client has accessed since the last call is as durable as its tables require. If the
     /// disk fails or stalls, the replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
     /// if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
@@ -22,19 +22,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Some(written) => written.await,
             None => Ok(()),
         };
-        if self.session.take_touched() {
+        if self.client.take_touched() {
             let mut took = Duration::ZERO;
             if let Some(synced) = self.host.catalog.unsynced() {
                 let (_suspension, began) = (self.stats().coalescing.suspension(), Instant::now());
                 waited = waited.and(self.stats().syncing.wait(synced).await);
                 took = began.elapsed();
             }
-            self.timer.end_unsynced(took, &self.session, self.place.stats(), &self.bounds);
+            self.timer.end_unsynced(took, &self.client, self.place.stats(), &self.bounds);
         }
         let Err(cause) = waited else { return Ok(true) };
         // A stall is logged once for all clients.
         if !cause.is_retryable() {
-            tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
+            tracing::error!(client = self.client.id(), %cause, "the disk failed before a client's commands \
                 were synced; closing its connection");
         }
         self.output.discard_from(first);

@@ -3,7 +3,7 @@
 //! Invariants: unread bytes are contiguous. The buffer grows with the bytes received, not with announced
 //! lengths. A large request does not leave a large buffer behind.
 
-use crate::session::Request;
+use crate::client::Request;
 
 /// Initial read size: enough for a command or two, since most connections in a large pool are idle.
 const FIRST_LEN: usize = 1024;

@@ -6,9 +6,9 @@ use mnemon_platform::waits::WaitTimes;
 use mnemon_table::diagnostics::TraceEvent;
 
 use crate::bounds::Bounds;
+use crate::client::{Client, tables_of};
 use crate::command::{COMMANDS, Run, flag};
 use crate::protocol::{Args, ArgsBuf};
-use crate::session::{Session, tables_of};
 use crate::stats::ThreadStats;
 use crate::{monitor, slowlog, subject};
 
@@ -30,14 +30,14 @@ impl Measurement {
     /// `shortened` returns the arguments as [`slowlog::shorten`] does.
     pub(super) fn record(
         &self,
-        session: &Session,
+        client: &Client,
         stats: &ThreadStats,
         bounds: &Bounds,
         args: Args<'_>,
         shortened: impl Fn() -> ArgsBuf,
     ) {
         let Some(command) = COMMANDS.get(self.place) else { return };
-        let (host, took_ns) = (session.host(), u64::try_from(self.took.as_nanos()).unwrap_or(u64::MAX));
+        let (host, took_ns) = (client.host(), u64::try_from(self.took.as_nanos()).unwrap_or(u64::MAX));
         if self.weight > 0 {
             stats.latencies.record(command.family, took_ns, self.weight.into());
             stats.per_command.add_time(self.place, took_ns, self.weight.into());
@@ -49,13 +49,13 @@ impl Measurement {
             let is_write = !command.has(flag::READONLY);
             host.catalog.diagnostics.latencies.record(table, is_write, self.took, self.sample_weight);
         }
-        self.trace(session, if self.is_error { "error" } else { "ok" }, &shortened);
+        self.trace(client, if self.is_error { "error" } else { "ok" }, &shortened);
         let is_slow =
             u64::try_from(bounds.slowlog_slower_than_us).is_ok_and(|limit_us| took_ns / 1_000 >= limit_us);
         // Redis omits `EXEC`, but only `EXEC` can show the waits of its commands.
         let is_omitted = command.has(flag::SKIP_SLOWLOG) && self.waits == WaitTimes::default();
         if is_slow && bounds.slowlog_max_len > 0 && !is_omitted {
-            let client = session.client_handle();
+            let handle = client.client_handle();
             let entry = slowlog::Entry {
                 id: 0,
                 at_ms: host.now_ms(),
@@ -63,22 +63,22 @@ impl Measurement {
                 waits: self.waits,
                 database: self.database,
                 args: shortened().as_args().iter().map(<[u8]>::to_vec).collect(),
-                peer: client.peer.clone(),
-                name: client.name().to_vec(),
+                peer: handle.peer.clone(),
+                name: handle.name().to_vec(),
             };
             host.slowlog.add(entry, bounds.slowlog_max_len);
         }
     }
 
-    pub(super) fn trace(&self, session: &Session, outcome: &'static str, shortened: impl Fn() -> ArgsBuf) {
-        let tracer = &session.host().catalog.diagnostics.tracer;
+    pub(super) fn trace(&self, client: &Client, outcome: &'static str, shortened: impl Fn() -> ArgsBuf) {
+        let tracer = &client.host().catalog.diagnostics.tracer;
         let Some(command) = COMMANDS.get(self.place).filter(|_| tracer.is_on()) else { return };
         let args = shortened();
         let tables = tables_of(command, args.as_args(), self.database);
         tracer.record(TraceEvent {
-            time_ms: session.host().now_ms(),
+            time_ms: client.host().now_ms(),
             took_us: self.took.as_micros() as u64,
-            client: session.client_handle().peer.clone(),
+            client: client.client_handle().peer.clone(),
             tables: tables.iter().map(|table| String::from_utf8_lossy(table).into_owned()).collect(),
             text: monitor::command_line(args.as_args()),
             is_script: matches!(command.run, Run::Script(_)),

@@ -17,10 +17,10 @@ use super::command_timer::PendingTiming;
 use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::answer::Answer;
+use crate::client::{CatchUpFuture, Client, Execution, PendingReply, Started, may_change_data};
 use crate::command;
 use crate::failure::Failure;
 use crate::protocol::Progress;
-use crate::session::{CatchUpFuture, Execution, PendingReply, Session, Started, may_change_data};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
@@ -50,10 +50,10 @@ impl AwaitedReplies {
         self.may_show_rows |= !matches!(answer, Answer::Failed(Failure::Rejected(_), _));
     }
 
-    /// Makes the session wait for that sync, if it is needed.
-    pub(super) fn touch_rows(&mut self, session: &mut Session) {
+    /// Makes the client wait for that sync, if it is needed.
+    pub(super) fn touch_rows(&mut self, client: &mut Client) {
         if std::mem::take(&mut self.may_show_rows) {
-            session.touch_rows();
+            client.touch_rows();
         }
     }
 }
@@ -82,10 +82,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 Stop::Behind(caught_up) => {
-                    self.session.in_flight.send_stretch();
+                    self.client.in_flight.send_stretch();
                     let caught_up = self.wait_while_flushing(caught_up).await?;
                     let has_failed = caught_up.is_err();
-                    self.session.caught_up(caught_up);
+                    self.client.caught_up(caught_up);
                     if has_failed {
                         // Do not delay the earlier replies by another timeout.
                         break;
@@ -94,20 +94,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Stop::NeedsReplies => break,
             }
         }
-        self.session.in_flight.send_stretch();
+        self.client.in_flight.send_stretch();
         Ok(())
     }
 
     /// Runs the commands in the read buffer until one must wait.
     fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Stop {
-        let Self { session, parser, input, output, host, place, timer, bounds, .. } = self;
+        let Self { client, parser, input, output, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
         let ahead = answers.len();
         let (mut stop, mut looked_at) = (Stop::NeedsReplies, 0);
         while (answers.len() as u64) < bounds.batch_commands {
             let unread = input.unread();
             if answers.len() as u64 >= looked_at && !unread.is_empty() {
-                looked_at = answers.len() as u64 + session.look_ahead_on_partitions(unread);
+                looked_at = answers.len() as u64 + client.look_ahead_on_partitions(unread);
             }
             let consumed = match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => consumed,
@@ -119,17 +119,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Err(_) => break,
             };
             let args = parser.args(unread);
-            if host.pause.is_on() && session.must_wait(args) {
+            if host.pause.is_on() && client.must_wait(args) {
                 break;
             }
             let found = command::find_with_index(args.name());
             let timing = timer.begin(found, consumed);
-            output.awaits_write |= may_change_data(session, found);
-            let Some(execution) = session.execute_pipelined(found, args) else {
+            output.awaits_write |= may_change_data(client, found);
+            let Some(execution) = client.execute_pipelined(found, args) else {
                 timer.postpone(timing);
                 break;
             };
-            let slow = timer.end(timing, session, args, &execution, stats, bounds);
+            let slow = timer.end(timing, client, args, &execution, stats, bounds);
             let answering = match execution {
                 Execution::Later(answering) => Either::Right(answering),
                 Execution::Done(answer) => Either::Left(ready(answer)),
@@ -142,8 +142,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             input.consume(consumed);
             answers.push_back(InFlightReply { answering, slow });
         }
-        // Clear the session's flag for in-flight commits, because their replies are already in `answers`.
-        session.take_proposed();
+        // Clear the client's flag for in-flight commits, because their replies are already in `answers`.
+        client.take_proposed();
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
         stop
     }
@@ -157,9 +157,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             && let Poll::Ready(answer) = Pin::new(&mut next.answering).poll(context)
         {
             let slow = answers.pop_front().and_then(|next| next.slow);
-            self.timer.end_later(slow, &self.session, &answer, self.place.stats(), &self.bounds);
+            self.timer.end_later(slow, &self.client, &answer, self.place.stats(), &self.bounds);
             self.awaited.record(&answer);
-            match put(answer, &self.session, &mut self.output, &self.bounds) {
+            match put(answer, &self.client, &mut self.output, &self.bounds) {
                 EncodeResult::Done => {}
                 // Requeue the reply, so that it is delivered when it is awaited.
                 EncodeResult::Long(answer) => {

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::Connection;
 use super::command_timer::{CommandTimer, PendingTiming};
 use crate::answer::Answer;
+use crate::client::{PendingReply, Started};
 use crate::command::{COMMANDS, Command, Family, flag};
 use crate::protocol::Reply;
-use crate::session::{PendingReply, Started};
 
 /// Time allowed for notifying a client that it is being disconnected.
 const HANG_UP_WITHIN: Duration = Duration::from_millis(200);
@@ -55,9 +55,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         slow: Option<PendingTiming>,
         is_last: bool,
     ) -> io::Result<Option<usize>> {
-        let may_abandon = is_last && COMMANDS.get(self.session.last_command().0).is_some_and(is_search);
+        let may_abandon = is_last && COMMANDS.get(self.client.last_command().0).is_some_and(is_search);
         let answer: Answer = self.wait(answering, may_abandon).await?;
-        self.timer.end_later(slow, &self.session, &answer, self.stats(), &self.bounds);
+        self.timer.end_later(slow, &self.client, &answer, self.stats(), &self.bounds);
         self.awaited.record(&answer);
         self.deliver(answer).await
     }
@@ -91,12 +91,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Poll::Ready(there) = at_once {
             return Ok(there);
         }
-        self.session.client_handle().blocked.store(true, Relaxed);
+        self.client.client_handle().blocked.store(true, Relaxed);
         let holds_replies = (1..HELD_BYTES_MAX).contains(&self.output.len());
         let mut hold = pin!(holds_replies.then(|| tokio::time::sleep(HOLD_REPLIES_FOR)));
         let mut abandoned = pin!(None);
         let there = poll_fn(|context| {
-            self.session.register_waker(context.waker());
+            self.client.register_waker(context.waker());
             self.check_close_reason()?;
             if is_last_read
                 && abandoned.is_none()
@@ -120,7 +120,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         })
         .await;
-        self.session.client_handle().blocked.store(false, Relaxed);
+        self.client.client_handle().blocked.store(false, Relaxed);
         there
     }
 
@@ -130,10 +130,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         &mut self,
         mut awaited: PendingReply,
     ) -> io::Result<Option<Answer>> {
-        let client_handle = self.session.client_handle().clone();
+        let client_handle = self.client.client_handle().clone();
         client_handle.blocked.store(true, Relaxed);
         let there = poll_fn(|context| {
-            self.session.register_waker(context.waker());
+            self.client.register_waker(context.waker());
             self.check_close_reason()?;
             if let Poll::Ready(answer) = awaited.as_mut().poll(context) {
                 return Poll::Ready(Ok(Some(answer)));
@@ -168,7 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Waits for a pause to end while flushing earlier replies.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<()> {
         let host = self.host.clone();
-        self.session.client_handle().blocked.store(true, Relaxed);
+        self.client.client_handle().blocked.store(true, Relaxed);
         loop {
             // Register before checking, so that no change is missed.
             let changed = host.pause.changed();
@@ -179,7 +179,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let left = Duration::from_millis(left_ms.min(PAUSE_STEP_MS));
             let mut step = pin!(tokio::time::timeout(left, changed));
             poll_fn(|context| {
-                self.session.register_waker(context.waker());
+                self.client.register_waker(context.waker());
                 self.check_close_reason()?;
                 self.poll_pushes(context)?;
                 // Output that cannot be written yet stays pending.
@@ -188,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             })
             .await?;
         }
-        self.session.client_handle().blocked.store(false, Relaxed);
+        self.client.client_handle().blocked.store(false, Relaxed);
         Ok(())
     }
 

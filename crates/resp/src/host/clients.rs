@@ -143,7 +143,7 @@ mod tests {
     use mnemon_table::Catalog;
 
     use crate::protocol::ArgsBuf;
-    use crate::{Host, Session, Settings, UserSpec};
+    use crate::{Client, Host, Settings, UserSpec};
 
     fn host(settings: Settings) -> Arc<Host> {
         Arc::new(Host::new(Arc::new(Catalog::local(Box::new(ManualClock::at(1_000)))), settings))
@@ -152,12 +152,12 @@ mod tests {
     #[test]
     fn clients_come_in_pages() {
         let host = host(Settings::default());
-        let sessions: Vec<Session> = (0..3).map(|n| Session::new(host.clone(), format!("peer{n}"))).collect();
+        let clients: Vec<Client> = (0..3).map(|n| Client::new(host.clone(), format!("peer{n}"))).collect();
         let first = host.clients(0, 2);
         let ids: Vec<u64> = first.iter().map(|client| client.id).collect();
         let rest = host.clients(ids[1], 10);
         assert_eq!((first.len(), rest.len(), rest[0].address.as_str()), (2, 1, "peer2"));
-        drop(sessions);
+        drop(clients);
         assert_eq!(host.clients(0, 10), []);
     }
 
@@ -175,9 +175,9 @@ mod tests {
         assert!(closed.may_read("ada", "orders") && !closed.may_write("ada", "orders"));
         assert!(closed.may_write("default", "stock") && !closed.may_read("ada", "stock"));
         assert!(!closed.may_read("bob", "orders"));
-        let mut session = Session::new(closed.clone(), "peer");
+        let mut client = Client::new(closed.clone(), "peer");
         let auth: ArgsBuf = ["AUTH", "ada", "pw"].iter().collect();
-        drop(session.execute(auth.as_args()));
+        drop(client.execute(auth.as_args()));
         assert_eq!(closed.clients(0, 1)[0].user, "ada");
     }
 
@@ -188,21 +188,21 @@ mod tests {
         let users = specs(&["ada:pw:rw:db0", "bob:pw:r:db0", "eve:pw:r:db0"]);
         let host = host(Settings { password: Some("s3cret".to_owned()), users, ..Settings::default() });
         let connect = |user: &str, in_multi: bool| {
-            let mut session = Session::new(host.clone(), "peer");
-            assert!(session.authenticate(user.as_bytes(), b"pw"));
+            let mut client = Client::new(host.clone(), "peer");
+            assert!(client.authenticate(user.as_bytes(), b"pw"));
             if in_multi {
                 let multi: ArgsBuf = ["MULTI"].iter().collect();
-                drop(session.execute(multi.as_args()));
-                session.show();
+                drop(client.execute(multi.as_args()));
+                client.show();
             }
-            session
+            client
         };
-        let sessions =
+        let clients =
             [connect("ada", false), connect("ada", true), connect("bob", true), connect("eve", false)];
         host.reload_users(None, &specs(&["ada:new:r:db0", "bob:pw:rw:db0,db1"]));
-        let closed = sessions.each_ref().map(|session| session.client_handle().ordered().is_some());
+        let closed = clients.each_ref().map(|client| client.client_handle().ordered().is_some());
         assert_eq!(closed, [false, true, false, true]);
-        let [ada, _, bob, eve] = sessions.each_ref().map(Session::user);
+        let [ada, _, bob, eve] = clients.each_ref().map(Client::user);
         assert!(ada.may_read(b"db0") && !ada.may_write(b"db0"));
         assert!(bob.may_write(b"db1") && !eve.may_read(b"db0"));
         assert!(host.admits("ada", "new") && !host.admits("ada", "pw") && host.is_protected());

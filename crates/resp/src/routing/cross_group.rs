@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::{Caller, RoutedTransaction, Tokens, tables_to_reach, watched_key};
 use crate::answer::Answer;
+use crate::client::{PendingReply, ScriptContext};
 use crate::command::{Command, Context, Family, Run, Splitting, flag};
 use crate::lanes::Footprint;
 use crate::protocol::{Args, Reply};
@@ -28,7 +29,6 @@ use crate::script::fetching::{Interruption, WHOLE_TABLE};
 use crate::script::pending_commit::PendingCommit;
 use crate::script::run::{MAX_RUN_TIME, refused};
 use crate::script::workspace::{Messages, Workspace};
-use crate::session::{PendingReply, ScriptContext};
 
 /// The number of commands above which a transaction runs on a blocking thread.
 const MAX_INLINE_COMMANDS: usize = 256;

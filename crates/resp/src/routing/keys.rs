@@ -6,12 +6,12 @@ use mnemon_table::{Catalog, Partitioned, slot};
 use smallvec::SmallVec;
 
 use crate::answer::Answer;
+use crate::client::{context, tables_of};
 use crate::command::argument::arg;
 use crate::command::entry::MovableKeys;
 use crate::command::{Command, Family, Plan, Run, Splitting, record, script, sort};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
-use crate::session::{context, tables_of};
 
 /// The hash slot of each key or record of a command, in argument order.
 pub(crate) type Slots = SmallVec<[u16; 4]>;

@@ -11,11 +11,11 @@ use mnemon_table::router::Rejected;
 use super::call::CommandCall;
 use super::outbox::FirstAttempt;
 use crate::answer::Answer;
+use crate::client::rebuild_reply;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run};
 use crate::failure::Failure;
 use crate::protocol::ArgsBuf;
-use crate::session::rebuild_reply;
 
 /// The internal command `REBUILD request-id`. It is followed by the original commands, which are not executed.
 pub(super) const REBUILD: &[u8] = b"receipt|rebuild";

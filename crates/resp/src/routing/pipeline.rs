@@ -21,12 +21,12 @@ use tokio::sync::oneshot;
 
 use super::outbox::{BATCHED_BYTES_MAX, CALLS_MAX};
 use super::{Caller, tables_to_reach, with_partition_name};
+use crate::client::{PendingReply, context};
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Plan, Run, flag};
 use crate::host::Host;
 use crate::lanes::Footprint;
 use crate::protocol::Args;
-use crate::session::{PendingReply, context};
 use batch::{Batch, Kind, lost_reply};
 
 /// The size of the requests after which a stretch takes no further command.

@@ -11,11 +11,11 @@ use super::cross_group::forwarding;
 use super::outbox::CALLS_MAX;
 use super::{delegation, lost_replies, queries, tables_to_reach, wire};
 use crate::answer::Answer;
+use crate::client::{Batch, Client, Started, TrackedCall};
 use crate::command::{Command, Run, START_IDS, find, flag};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::Args;
-use crate::session::{Batch, Session, Started, TrackedCall};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
@@ -73,8 +73,8 @@ impl Host {
 
     /// Returns each call's reply, or `None` if this node has no replica for it.
     async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, u32)]) -> Vec<Option<Answer>> {
-        // The calls arrived together, so they can share a session and its read barriers.
-        let mut session = Session::serving(self);
+        // The calls arrived together, so they can share a client and its read barriers.
+        let mut client = Client::serving(self);
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
         let mut admitted = Vec::new();
         for (index, (call, group)) in calls.iter().enumerate() {
@@ -93,7 +93,7 @@ impl Host {
             }
             let started = match start_batch(call, &table, tracked) {
                 Some(started) => started,
-                None => start(call, &table, &mut session, tracked).await,
+                None => start(call, &table, &mut client, tracked).await,
             };
             match started {
                 Either::Left(answer) if !needs_sync(&table) => {
@@ -105,7 +105,7 @@ impl Host {
                 }
             }
         }
-        self.stats.count_routed(session.lookups());
+        self.stats.count_routed(client.lookups());
         for (index, answer) in join_all(pending).await {
             answers[index] = Some(answer);
         }
@@ -154,9 +154,9 @@ pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
     let started = match start_batch(call, &table, None) {
         Some(started) => started,
         None => {
-            let mut session = Session::serving(&call.caller.host);
-            let started = start(call, &table, &mut session, None).await;
-            call.caller.host.stats.count_routed(session.lookups());
+            let mut client = Client::serving(&call.caller.host);
+            let started = start(call, &table, &mut client, None).await;
+            call.caller.host.stats.count_routed(client.lookups());
             started
         }
     };
@@ -203,10 +203,10 @@ fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
 async fn start(
     call: &CommandCall,
     table: &Arc<Table>,
-    session: &mut Session,
+    client: &mut Client,
     tracked: Option<TrackedCall>,
 ) -> Started {
-    session.begin_call(
+    client.begin_call(
         &call.caller,
         (call.to.is_partition() && table.is_database()).then(|| table.clone()),
         tracked,
@@ -221,7 +221,7 @@ async fn start(
             return Either::Right(Box::pin(forwarding::serve(call, tracked)));
         }
         if args.name() == lost_replies::REBUILD {
-            return done(Box::pin(lost_replies::serve(call, table, session.database())).await);
+            return done(Box::pin(lost_replies::serve(call, table, client.database())).await);
         }
         if args.name() == queries::KEY_QUERY {
             return Either::Right(Box::pin(queries::serve(
@@ -233,14 +233,14 @@ async fn start(
         let is_internal = args.name() == START_IDS.name.as_bytes();
         let command = || if is_internal { Some(&START_IDS) } else { find(args.name()) };
         if !call.to.is_partition()
-            && command().is_some_and(|command| !has_all_tables(call, session, command, args))
+            && command().is_some_and(|command| !has_all_tables(call, client, command, args))
         {
             return done(moved(call));
         }
         let started = if is_internal {
-            session.start_internal(&START_IDS, args).await
+            client.start_internal(&START_IDS, args).await
         } else {
-            session.start(args).await
+            client.start(args).await
         };
         if index + 1 == call.commands.len() {
             return started;
@@ -259,9 +259,9 @@ fn moved(call: &CommandCall) -> Answer {
 }
 
 /// Whether all tables of a command are on this node, in the group of the call's destination.
-fn has_all_tables(call: &CommandCall, session: &Session, command: &Command, args: Args<'_>) -> bool {
+fn has_all_tables(call: &CommandCall, client: &Client, command: &Command, args: Args<'_>) -> bool {
     let catalog = &call.caller.host.catalog;
-    tables_to_reach(command, args, session.planned_database()).iter().all(|table| {
+    tables_to_reach(command, args, client.planned_database()).iter().all(|table| {
         catalog.directory().remote_group(table).is_none()
             && catalog.directory().group_of(table) == catalog.directory().group_of(call.to.name())
     })

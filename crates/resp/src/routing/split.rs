@@ -16,13 +16,13 @@ use super::{
     syntax_error, tables_to_reach, with_partition_name,
 };
 use crate::answer::Answer;
+use crate::client::{PendingReply, is_first_attempt};
 use crate::command::argument::arg;
 use crate::command::database::check_none_protected;
 use crate::command::key::walk;
 use crate::command::request::Request;
 use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
 use crate::protocol::{Args, ArgsBuf, Reply};
-use crate::session::{PendingReply, is_first_attempt};
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \

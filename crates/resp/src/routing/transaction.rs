@@ -19,12 +19,12 @@ use super::{
     with_partition_name, with_script_source,
 };
 use crate::answer::Answer;
+use crate::client::TrackedCall;
 use crate::command::{Command, Family, Splitting, search_of};
 use crate::failure::is_cross_group;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};
 use crate::script::fetching::WHOLE_TABLE;
-use crate::session::TrackedCall;
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT a transaction cannot use a partition together with other rows on the Redis Cluster port, or if a table \

@@ -19,10 +19,10 @@ use super::pending_commit::PendingCommit;
 use super::run::{MAX_INLINE_RUN_TIME, Run, Tried};
 use super::workspace::{Messages, Workspace};
 use crate::answer::Answer;
+use crate::client::PendingReply;
 use crate::host::Host;
 use crate::lanes::{Footprint, Lane, Lanes, Place, Queued};
 use crate::protocol::ArgsBuf;
-use crate::session::PendingReply;
 
 /// The most scripts in one commit.
 const SCRIPTS_MAX: usize = 128;

@@ -65,7 +65,7 @@ impl PendingCommit {
 }
 
 /// Adds one command to a pending commit.
-pub(super) struct Executor<'w> {
+pub(super) struct PlanRunner<'w> {
     pub(super) catalog: &'w Catalog,
     /// The selected database.
     pub(super) database: &'w Arc<Table>,
@@ -74,7 +74,7 @@ pub(super) struct Executor<'w> {
     pub(super) commit: &'w mut PendingCommit,
 }
 
-impl Executor<'_> {
+impl PlanRunner<'_> {
     pub(super) fn run_plan(&mut self, plan: Plan<'_>, args: Args<'_>) -> Answer {
         let home = self.database;
         let table_of = |target| match target {

@@ -6,9 +6,9 @@ use mnemon_table::{Catalog, TableError, database_number};
 
 use super::fetching::WHOLE_TABLE;
 use crate::answer::Answer;
+use crate::client::{ScriptContext, tables_of};
 use crate::command::{Command, Run};
 use crate::protocol::Args;
-use crate::session::{ScriptContext, tables_of};
 
 const OTHER_DATABASE: Answer = Answer::error(
     "CROSSSLOT a script can use a partitioned database only together with strong replicated databases; \

@@ -15,12 +15,12 @@ use super::pending_commit::PendingCommit;
 use super::workspace::{Messages, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
+use crate::client::{PendingReply, ScriptContext};
 use crate::command::script::ScriptCall;
 use crate::command::{Command, find, flag};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::routing::{Routed, run_across_groups};
-use crate::session::{PendingReply, ScriptContext};
 
 /// Maximum run time of a script.
 pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);

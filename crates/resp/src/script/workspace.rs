@@ -15,10 +15,11 @@ use mnemon_table::diagnostics::PendingAudit;
 use mnemon_table::{Committing, Rejection, Table, TableError};
 use tokio::runtime::Handle;
 
-use super::pending_commit::{Executor, PendingCommit};
+use super::pending_commit::{PendingCommit, PlanRunner};
 use super::run::{MAX_RUN_TIME, refused, run_in};
 use super::{reach, reply, sequence};
 use crate::answer::Answer;
+use crate::client::{Client, ScriptContext, blocking_timeout, context};
 use crate::command::argument::arg;
 use crate::command::entry::fits;
 use crate::command::script::{ScriptCall, parse_script_call};
@@ -29,7 +30,6 @@ use crate::failure::unavailability;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::routing::{Caller, Delegation};
-use crate::session::{ScriptContext, Session, blocking_timeout, context};
 
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
 const NO_WRITES: Answer = Answer::error("ERR Write commands are not allowed from read-only scripts.");
@@ -48,8 +48,8 @@ pub(crate) struct Workspace<'h> {
     host: &'h Arc<Host>,
     base: &'h ScriptContext<'h>,
     database: Cow<'h, Arc<Table>>,
-    /// Created for commands that need a session, and to check the permissions of restricted users.
-    session: Option<Box<Session>>,
+    /// Created for commands that need a client, and to check the permissions of restricted users.
+    client: Option<Box<Client>>,
     commit: PendingCommit,
     /// The number of writes that `commit` had from other workspaces.
     earlier_writes: usize,
@@ -83,7 +83,7 @@ impl<'h> Workspace<'h> {
             host,
             base,
             database: Cow::Borrowed(&base.database),
-            session: None,
+            client: None,
             messages: Vec::new(),
             version: base.version,
             bytes: 0,
@@ -100,20 +100,20 @@ impl<'h> Workspace<'h> {
         self.host
     }
 
-    fn session(&mut self) -> &mut Session {
+    fn client(&mut self) -> &mut Client {
         let (host, base) = (self.host, self.base);
-        self.session.get_or_insert_with(|| Box::new(Session::from_script_context(host, base)))
+        self.client.get_or_insert_with(|| Box::new(Client::from_script_context(host, base)))
     }
 
     /// The number of the selected database.
     pub(crate) fn selected(&self) -> usize {
-        self.session.as_ref().map_or(self.base.number, |session| session.planned_database())
+        self.client.as_ref().map_or(self.base.number, |client| client.planned_database())
     }
 
     /// Reselects a previously selected database.
     pub(crate) fn return_to(&mut self, number: usize) {
         if number != self.selected() {
-            self.session().select(number);
+            self.client().select(number);
             self.follow_selection();
         }
     }
@@ -125,7 +125,7 @@ impl<'h> Workspace<'h> {
         } else if self.commit.is_across_groups() {
             Cow::Owned(self.host.catalog.directory().cross_group_database(self.selected()))
         } else {
-            Cow::Owned(self.session().database().clone())
+            Cow::Owned(self.client().database().clone())
         };
         if self.may_lag() {
             self.commit.attempt.validate_every_read();
@@ -154,9 +154,9 @@ impl<'h> Workspace<'h> {
         Ok(())
     }
 
-    fn executor(&mut self) -> Executor<'_> {
+    fn plan_runner(&mut self) -> PlanRunner<'_> {
         let Self { host, base, database, commit, .. } = self;
-        Executor { catalog: &host.catalog, database, partition: base.reach.as_deref(), commit }
+        PlanRunner { catalog: &host.catalog, database, partition: base.reach.as_deref(), commit }
     }
 
     /// Runs a command.
@@ -181,7 +181,7 @@ impl<'h> Workspace<'h> {
         self.forbidden(command, args).unwrap_or_else(|| {
             if self.is_script && command.has(flag::AUDITED) {
                 // The commit comes later, and may fail.
-                let what = crate::session::auditing::describe(command, args, self.selected());
+                let what = crate::client::auditing::describe(command, args, self.selected());
                 PendingAudit::begin(&self.host.catalog, self.base.user.name(), "a script", what)
                     .end("started");
             }
@@ -189,13 +189,13 @@ impl<'h> Workspace<'h> {
         })
     }
 
-    /// Runs a command that its session has already admitted and found to be a plan on the selected database.
+    /// Runs a command that its client has already admitted and found to be a plan on the selected database.
     pub(crate) fn run_planned(&mut self, args: Args<'_>) -> Answer {
         let Some(Run::Data(plan)) = find(args.name()).map(|command| &command.run) else { return NOT_ALLOWED };
         self.bytes += args.extent();
         self.stored_reply_bytes = STORED_ELEMENT_BYTES;
         let plan = plan(&context(self.host, &self.database), args);
-        self.executor().run_plan(plan, args)
+        self.plan_runner().run_plan(plan, args)
     }
 
     /// Runs a command whose arity and permissions have been checked.
@@ -250,12 +250,12 @@ impl<'h> Workspace<'h> {
             }
             Run::Data(plan) => {
                 let plan = plan(&context(self.host, &self.database), args);
-                self.executor().run_plan(plan, args)
+                self.plan_runner().run_plan(plan, args)
             }
-            Run::Session(run)
+            Run::Client(run)
                 if matches!(command.name, "ping" | "echo" | "select" | "info" | "command" | "pubsub") =>
             {
-                let answer = run(self.session(), args);
+                let answer = run(self.client(), args);
                 if command.name == "select" {
                     self.follow_selection();
                 }
@@ -272,7 +272,7 @@ impl<'h> Workspace<'h> {
             Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut") => {
                 run(self.host, args)
             }
-            Run::Session(run) if !self.is_script => run(self.session(), args),
+            Run::Client(run) if !self.is_script => run(self.client(), args),
             // This is `WAIT`, which does not block inside a transaction.
             Run::Schema(change) if !self.is_script => {
                 change(&context(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
@@ -304,7 +304,7 @@ impl<'h> Workspace<'h> {
             (Delegation::NotNeeded, plan) => Some(plan),
         };
         match plan {
-            Some(plan) => self.executor().run_plan(plan, args),
+            Some(plan) => self.plan_runner().run_plan(plan, args),
             None => self.sum_by_key(command, args),
         }
     }
@@ -375,8 +375,8 @@ impl<'h> Workspace<'h> {
     /// # Errors
     /// Returns the error reply for the client.
     pub(crate) fn read(&mut self, key: &[u8]) -> Result<Option<Row>, Answer> {
-        let mut executor = self.executor();
-        executor.row(executor.database, key)
+        let mut runner = self.plan_runner();
+        runner.row(runner.database, key)
     }
 
     /// Reserves memory for values that a command is about to build.
@@ -392,8 +392,8 @@ impl<'h> Workspace<'h> {
     /// # Errors
     /// Returns the error reply for the client.
     pub(crate) fn write(&mut self, op: Op<'_>) -> Result<(), Answer> {
-        let mut executor = self.executor();
-        executor.apply(executor.database, op)?.map(drop).map_err(error_reply::from_string_error)
+        let mut runner = self.plan_runner();
+        runner.apply(runner.database, op)?.map(drop).map_err(error_reply::from_string_error)
     }
 
     fn forbidden(&mut self, command: &Command, args: Args<'_>) -> Option<Answer> {
@@ -415,7 +415,7 @@ impl<'h> Workspace<'h> {
         {
             return Some(refusal);
         }
-        if self.base.user.may_do_everything() { None } else { self.session().forbidden(command, args) }
+        if self.base.user.may_do_everything() { None } else { self.client().forbidden(command, args) }
     }
 
     /// Commits if all rows that were read are unchanged and the checks in `further` pass. `reply` returns the

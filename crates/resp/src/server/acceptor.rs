@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::bounds::Bounds;
+use crate::client::Mode;
 use crate::connection::Connection;
 use crate::host::Host;
 use crate::limit::Limit;
 use crate::server::connection_slot::ConnectionSlot;
 use crate::server::tree::{CLIENTS, Plan};
-use crate::session::Mode;
 
 /// Number of unanswered keepalive probes after which a peer is considered dead.
 const KEEPALIVE_PROBES: u32 = 3;

@@ -9,9 +9,9 @@ use mnemon_table::{DATABASES, Detail, Event, Subscription};
 use tokio::time::{sleep, timeout};
 
 use super::State;
+use crate::client::Client;
 use crate::host::Host;
 use crate::protocol::{ArgsBuf, Version};
-use crate::session::Session;
 
 /// The number of commits that may be queued per database. Beyond it, clients must drop their caches.
 const QUEUE: usize = 16_384;
@@ -108,11 +108,9 @@ impl Follower<'_> {
 
     /// Whether every partition answers a consistent read in time.
     async fn is_readable(&self) -> bool {
-        let mut session = Session::forwarded(self.host, self.database, Version::Resp2);
+        let mut client = Client::forwarded(self.host, self.database, Version::Resp2);
         let request = ArgsBuf::from_iter(["DBSIZE"]);
-        timeout(CHECK_INTERVAL, session.answer(request.as_args()))
-            .await
-            .is_ok_and(|answer| !answer.is_error())
+        timeout(CHECK_INTERVAL, client.answer(request.as_args())).await.is_ok_and(|answer| !answer.is_error())
     }
 
     fn invalidate_all(&self) {

@@ -6,7 +6,7 @@
 use mnemon_channels::{Kind, glob};
 
 use super::Rights;
-use crate::session::table_of_channel;
+use crate::client::table_of_channel;
 
 /// The channels that client libraries subscribe to for client-side caching and for Sentinel failover.
 const PROTOCOL_CHANNELS: [&[u8]; 4] =

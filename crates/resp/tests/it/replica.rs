@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use mnemon_resp::protocol::ArgsBuf;
-use mnemon_resp::{Execution, Host, Session, Settings};
+use mnemon_resp::{Client, Execution, Host, Settings};
 use mnemon_store::{ManualClock, StoreConfig};
 use mnemon_testkit::Triple;
 
@@ -13,9 +13,9 @@ use crate::differential::commands::Random;
 const COMMANDS: usize = 6_000;
 
 /// Runs one command and ignores its reply.
-fn run(session: &mut Session, command: &[Vec<u8>]) {
+fn run(client: &mut Client, command: &[Vec<u8>]) {
     let args: ArgsBuf = command.iter().collect();
-    if let Execution::Later(answering) = session.execute(args.as_args()) {
+    if let Execution::Later(answering) = client.execute(args.as_args()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(answering);
     }
@@ -29,22 +29,22 @@ fn ask(make: fn(StoreConfig) -> Triple) {
     let clock = Arc::new(ManualClock::at(1_700_000_000_000));
     let (catalog, triple) = Triple::catalog(make, &clock);
     let host = Arc::new(Host::new(catalog.clone(), Settings::default()));
-    let mut session = Session::new(host, "a test");
+    let mut client = Client::new(host, "a test");
     let words = |word: &str| vec![word.as_bytes().to_vec()];
     let mut asked = 0;
     while asked < COMMANDS {
         asked += 1;
         if !random.one_in(8) {
-            run(&mut session, &random.command());
+            run(&mut client, &random.command());
             continue;
         }
-        run(&mut session, &random.watch());
-        run(&mut session, &words("MULTI"));
+        run(&mut client, &random.watch());
+        run(&mut client, &words("MULTI"));
         for _ in 0..random.below(7) {
             asked += 1;
-            run(&mut session, &random.transaction_command());
+            run(&mut client, &random.transaction_command());
         }
-        run(&mut session, &words("EXEC"));
+        run(&mut client, &words("EXEC"));
         if random.one_in(10) {
             clock.advance(500_000);
         }

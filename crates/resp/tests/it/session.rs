@@ -1,4 +1,4 @@
-//! Sessions without a socket: commands in, answers out.
+//! Clients without a socket: commands in, answers out.
 
 mod administration;
 mod agreeing;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_resp::protocol::{ArgsBuf, Reply, Version};
-use mnemon_resp::{Execution, Host, Session, Settings};
+use mnemon_resp::{Execution, Host, Settings};
 use mnemon_store::ManualClock;
 use mnemon_table::Catalog;
 
@@ -58,7 +58,7 @@ impl Node {
     }
 
     fn client(&self) -> Client {
-        Client { session: Session::new(self.host.clone(), "test") }
+        Client { inner: mnemon_resp::Client::new(self.host.clone(), "test") }
     }
 }
 
@@ -68,13 +68,13 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// A client without a socket.
 struct Client {
-    session: Session,
+    inner: mnemon_resp::Client,
 }
 
 impl Client {
     fn call(&mut self, command: &[&[u8]]) -> Vec<u8> {
         let args: ArgsBuf = command.iter().collect();
-        let answer = match self.session.execute(args.as_args()) {
+        let answer = match self.inner.execute(args.as_args()) {
             Execution::Done(answer) => answer,
             Execution::Later(answering) => runtime().block_on(answering),
             // This client does not wait for another client's writes.
@@ -83,7 +83,7 @@ impl Client {
                 .unwrap_or(Reply::NullArray.into()),
             Execution::Behind(_) => panic!("this node has all rows"),
         };
-        answer.to_bytes(self.session.version())
+        answer.to_bytes(self.inner.version())
     }
 
     /// Runs a command given as space-separated words, which may be quoted with `'`. Returns the reply as
@@ -158,7 +158,7 @@ fn an_http_request_is_closed_without_a_reply() {
     for command in [&[&b"POST"[..], b"/", b"HTTP/1.1"][..], &[b"host:", b"localhost"]] {
         let mut client = Node::new().client();
         assert_eq!(client.call(command), b"");
-        assert!(client.session.is_closing());
+        assert!(client.inner.is_closing());
     }
 }
 
@@ -194,7 +194,7 @@ fn hello_changes_the_form_of_replies() {
     assert_eq!(client.say("HGETALL h"), "*2\r\n$1\r\nf\r\n$1\r\nv\r\n");
     let greeting = client.say("HELLO 3 SETNAME ada");
     assert!(greeting.starts_with("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n"), "{greeting}");
-    assert_eq!(client.session.version(), Version::Resp3);
+    assert_eq!(client.inner.version(), Version::Resp3);
     check(
         &mut client,
         &[

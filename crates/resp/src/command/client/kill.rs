@@ -1,12 +1,12 @@
 //! `CLIENT KILL`: closes one connection by address, or all connections that match every filter.
 
 use crate::answer::Answer;
+use crate::client::Client;
 use crate::client_handle::{ClientHandle, CloseReason};
 use crate::command::argument::{arg, integer, is};
 use crate::command::client::listing::ClientType;
 use crate::error_reply;
 use crate::protocol::Args;
-use crate::session::Session;
 
 /// Filters that select the clients to kill.
 struct Filters<'a> {
@@ -32,7 +32,7 @@ impl Filters<'_> {
     }
 }
 
-fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
+fn parse<'a>(client: &Client, args: Args<'a>) -> Result<Filters<'a>, Answer> {
     let mut filters = Filters {
         id: None,
         address: None,
@@ -60,7 +60,7 @@ fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
         } else if is("LADDR", option) {
             filters.local = Some(value);
         } else if is("USER", option) {
-            if session.host().users.find(value).is_none() {
+            if client.host().users.find(value).is_none() {
                 return Err(error_reply::with_quoted_input("ERR No such user '", value, "'"));
             }
             filters.user = Some(value);
@@ -85,20 +85,20 @@ fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
 }
 
 /// `CLIENT KILL ip:port`, `CLIENT KILL option value [option value ...]`
-pub(super) fn kill(session: &mut Session, args: Args<'_>) -> Answer {
-    let filters = match parse(session, args) {
+pub(super) fn kill(client: &mut Client, args: Args<'_>) -> Answer {
+    let filters = match parse(client, args) {
         Ok(filters) => filters,
         Err(refusal) => return refusal,
     };
-    let (mut killed, now_ms) = (0, session.host().monotonic_ms());
-    for client in session.host().clone().client_registry.iter().filter(|client| filters.fit(client, now_ms)) {
-        if client.id != session.id() {
-            client.order(CloseReason::Kill);
+    let (mut killed, now_ms) = (0, client.host().monotonic_ms());
+    for other in client.host().clone().client_registry.iter().filter(|other| filters.fit(other, now_ms)) {
+        if other.id != client.id() {
+            other.order(CloseReason::Kill);
         } else if filters.skip_self {
             continue;
         } else {
             // The client is killing itself. Close its connection only after the reply to this command.
-            session.close();
+            client.close();
         }
         killed += 1;
     }

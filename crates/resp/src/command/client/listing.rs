@@ -4,12 +4,12 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::answer::Answer;
+use crate::client::Client;
 use crate::client_handle::ClientHandle;
 use crate::command::COMMANDS;
 use crate::command::argument::{arg, integer, is};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
 
 /// Redis's client types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,17 +109,17 @@ fn line(client: &ClientHandle, now_ms: u64, text: &mut String) {
 }
 
 /// `CLIENT INFO`
-pub(super) fn info(session: &Session) -> Answer {
-    session.show();
+pub(super) fn info(client: &Client) -> Answer {
+    client.show();
     let mut text = String::new();
-    line(session.client_handle(), session.host().monotonic_ms(), &mut text);
+    line(client.client_handle(), client.host().monotonic_ms(), &mut text);
     Reply::text(text).into()
 }
 
 /// `CLIENT LIST [TYPE type | ID id [id ...]]`
-pub(super) fn list(session: &Session, options: Args<'_>) -> Answer {
-    session.show();
-    let host = session.host();
+pub(super) fn list(client: &Client, options: Args<'_>) -> Answer {
+    client.show();
+    let host = client.host();
     let now_ms = host.monotonic_ms();
     let mut text = String::new();
     match options.get(0) {

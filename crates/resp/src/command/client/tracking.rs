@@ -1,22 +1,22 @@
 //! `CLIENT TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
 
 use crate::answer::Answer;
+use crate::client::Client;
 use crate::command::argument::{arg, integer, is};
 use crate::command::client::on_or_off;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
 use crate::tracking::{Mode, Options};
 
 /// Every change is compared with each prefix.
 const PREFIXES_MAX: usize = 1_024;
 
 /// `CLIENT TRACKING on|off [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-pub(super) fn tracking(session: &mut Session, args: Args<'_>) -> Result<(), Answer> {
-    let (mut options, modes) = parse_options(session.host(), args.skip(1))?;
+pub(super) fn tracking(client: &mut Client, args: Args<'_>) -> Result<(), Answer> {
+    let (mut options, modes) = parse_options(client.host(), args.skip(1))?;
     if !on_or_off(arg(args, 0)).ok_or(error_reply::SYNTAX)? {
-        session.stop_tracking();
+        client.stop_tracking();
         return Ok(());
     }
     options.mode = modes.first().copied().unwrap_or_default();
@@ -28,7 +28,7 @@ pub(super) fn tracking(session: &mut Session, args: Args<'_>) -> Result<(), Answ
         (Mode::Broadcast, _) | (_, true) => {}
         _ => return Err(Answer::error("ERR PREFIX option requires BCAST mode to be enabled")),
     }
-    if let Some(current) = session.tracking() {
+    if let Some(current) = client.tracking() {
         if current.options.mode != options.mode {
             return Err(Answer::error("ERR turn tracking off before changing its mode"));
         }
@@ -37,7 +37,7 @@ pub(super) fn tracking(session: &mut Session, args: Args<'_>) -> Result<(), Answ
     if options.prefixes.len() > PREFIXES_MAX {
         return Err(Answer::failure(format!("ERR a client can track at most {PREFIXES_MAX} prefixes")));
     }
-    session.start_tracking(options);
+    client.start_tracking(options);
     Ok(())
 }
 
@@ -68,8 +68,8 @@ fn parse_options(host: &Host, args: Args<'_>) -> Result<(Options, Vec<Mode>), An
 }
 
 /// `CLIENT CACHING yes|no`
-pub(super) fn caching(session: &mut Session, choice: &[u8]) -> Answer {
-    let Some(tracking) = session.tracking() else {
+pub(super) fn caching(client: &mut Client, choice: &[u8]) -> Answer {
+    let Some(tracking) = client.tracking() else {
         return Answer::error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
              mode enabled",
@@ -86,16 +86,14 @@ pub(super) fn caching(session: &mut Session, choice: &[u8]) -> Answer {
 }
 
 /// `CLIENT GETREDIR`: -1 without tracking, and 0 without a redirection.
-pub(super) fn redirection(session: &mut Session) -> Reply {
-    Reply::Int(
-        session.tracking().map_or(-1, |tracking| tracking.options.redirect.map_or(0, u64::cast_signed)),
-    )
+pub(super) fn redirection(client: &mut Client) -> Reply {
+    Reply::Int(client.tracking().map_or(-1, |tracking| tracking.options.redirect.map_or(0, u64::cast_signed)))
 }
 
 /// `CLIENT TRACKINGINFO`
-pub(super) fn info(session: &mut Session) -> Answer {
-    let (host, mut flags, mut prefixes) = (session.host().clone(), vec!["off"], Vec::new());
-    if let Some(tracking) = session.tracking() {
+pub(super) fn info(client: &mut Client) -> Answer {
+    let (host, mut flags, mut prefixes) = (client.host().clone(), vec!["off"], Vec::new());
+    if let Some(tracking) = client.tracking() {
         let Options { mode, redirect, no_loop, .. } = tracking.options;
         let states = [
             ("on", true),
@@ -111,7 +109,7 @@ pub(super) fn info(session: &mut Session) -> Answer {
     }
     let facts = [
         ("flags", Reply::Set(flags.into_iter().map(Reply::StaticBulk).collect())),
-        ("redirect", redirection(session)),
+        ("redirect", redirection(client)),
         ("prefixes", Reply::Array(prefixes)),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()

@@ -31,18 +31,18 @@ pub(in crate::command) fn lmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     pop_several::<List, 1>(args)
 }
 
-/// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`: one attempt; the session does the
+/// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`: one attempt; the client does the
 /// blocking.
 pub(in crate::command) fn blmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_several::<List, 2>(args)
 }
 
-/// `BLPOP key [key ...] timeout`: one attempt; the session does the blocking.
+/// `BLPOP key [key ...] timeout`: one attempt; the client does the blocking.
 pub(in crate::command) fn blpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<List, false>(args)
 }
 
-/// `BRPOP key [key ...] timeout`: one attempt; the session does the blocking.
+/// `BRPOP key [key ...] timeout`: one attempt; the client does the blocking.
 pub(in crate::command) fn brpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<List, true>(args)
 }

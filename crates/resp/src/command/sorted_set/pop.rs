@@ -61,17 +61,17 @@ pub(in crate::command) fn zmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     pop_several::<SortedSet, 1>(args)
 }
 
-/// `BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT count]`: one attempt; the session does the blocking.
+/// `BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT count]`: one attempt; the client does the blocking.
 pub(in crate::command) fn bzmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_several::<SortedSet, 2>(args)
 }
 
-/// `BZPOPMIN key [key ...] timeout`: one attempt; the session does the blocking.
+/// `BZPOPMIN key [key ...] timeout`: one attempt; the client does the blocking.
 pub(in crate::command) fn bzpopmin<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<SortedSet, false>(args)
 }
 
-/// `BZPOPMAX key [key ...] timeout`: one attempt; the session does the blocking.
+/// `BZPOPMAX key [key ...] timeout`: one attempt; the client does the blocking.
 pub(in crate::command) fn bzpopmax<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<SortedSet, true>(args)
 }

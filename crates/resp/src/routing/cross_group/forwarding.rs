@@ -13,6 +13,7 @@ use mnemon_table::router::{Address, Outcome};
 
 use super::{Blamed, Executed, Replies};
 use crate::answer::Answer;
+use crate::client::TrackedCall;
 use crate::command::script::unknown_script;
 use crate::command::{Command, find};
 use crate::failure::Failure;
@@ -25,7 +26,6 @@ use crate::routing::{Caller, RoutedTransaction, Tokens, with_script_source};
 use crate::script::fetching::Interruption;
 use crate::script::sequence::is_sequence;
 use crate::script::workspace::STORED_REPLY_BYTES;
-use crate::session::TrackedCall;
 
 /// The internal command that precedes those of a transaction. The reply is an array with the numbers of the groups that
 /// were used, followed by the reply to each command.

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::answer::Answer;
+use crate::client::{BATCH, Client};
 use crate::command::{Command, Family, find};
 use crate::failure::Failure;
 use crate::protocol::{Args, ArgsBuf};
@@ -19,7 +20,6 @@ use crate::routing::outbox::{CallKind, FirstAttempt};
 use crate::routing::transaction::elements;
 use crate::routing::{Caller, Routed, with_partition_name};
 use crate::script::sequence;
-use crate::session::{BATCH, Session};
 
 /// Only commands of the same kind share a batch.
 #[derive(PartialEq)]
@@ -128,21 +128,21 @@ async fn send(call: &CommandCall, address: &Address) -> Option<FirstAttempt> {
 }
 
 fn commands_of(call: &CommandCall) -> impl Iterator<Item = (&'static Command, Args<'_>)> {
-    let known = |args: Args<'_>| find(args.name()).expect("the session has found the command");
+    let known = |args: Args<'_>| find(args.name()).expect("the client has found the command");
     call.commands[1..].iter().map(move |args| (known(args.as_args()), args.as_args()))
 }
 
 async fn run_sequence(call: &CommandCall) -> Answer {
     let sequence = sequence::pack(&Vec::from_iter(commands_of(call)));
     let evalsha = find(sequence.as_args().name()).expect("a sequence is an `EVALSHA`");
-    Session::run_detached(&call.caller, evalsha, sequence.as_args()).await
+    Client::run_detached(&call.caller, evalsha, sequence.as_args()).await
 }
 
 async fn run_in_turn(call: &CommandCall, replies: Vec<oneshot::Sender<Answer>>) {
     for ((command, args), reply) in Vec::from_iter(commands_of(call)).into_iter().zip(replies) {
         let route = |args: Args<'_>| Routed::new(call.caller.clone(), command, args).run();
         let answer = match command.family {
-            Family::Scripting => Session::run_detached(&call.caller, command, args).await,
+            Family::Scripting => Client::run_detached(&call.caller, command, args).await,
             Family::Table => route(with_partition_name(args, call.to.table(), args.skip(2)).as_args()).await,
             _ => route(args).await,
         };

@@ -181,7 +181,7 @@ fn clients_are_listed_with_what_they_do() {
         assert!(lines[1].contains(part), "{part} in {list}");
     }
     assert!(one.say("CLIENT LIST TYPE pubsub").contains("flags=P "));
-    let id = other.session.id();
+    let id = other.inner.id();
     assert!(one.say(&format!("CLIENT LIST ID {id} 99")).contains(&format!("id={id} ")));
     drop(other);
     assert_eq!(one.say("CLIENT LIST TYPE pubsub"), "$0\r\n\r\n");
@@ -213,7 +213,7 @@ fn a_client_that_kills_itself_hears_the_answer() {
     let mut client = node.client();
     assert_eq!(client.say("CLIENT KILL TYPE normal"), ":0\r\n", "it spares itself");
     assert_eq!(client.say("CLIENT KILL TYPE normal SKIPME no"), ":1\r\n");
-    assert!(client.session.is_closing());
+    assert!(client.inner.is_closing());
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Sessions on strongly consistent databases while other nodes write.
+//! Clients on strongly consistent databases while other nodes write.
 
 use std::sync::Arc;
 
 use mnemon_resp::protocol::ArgsBuf;
-use mnemon_resp::{Execution, Host, Session, Settings};
+use mnemon_resp::{Execution, Host, Settings};
 use mnemon_store::ManualClock;
 use mnemon_testkit::Late;
 
@@ -15,7 +15,7 @@ fn site() -> (Arc<Host>, Late) {
 }
 
 fn client(host: &Arc<Host>) -> Client {
-    Client { session: Session::new(host.clone(), "test") }
+    Client { inner: mnemon_resp::Client::new(host.clone(), "test") }
 }
 
 /// Runs a command from another node's client before the next commit.
@@ -126,13 +126,11 @@ fn a_repeated_command_does_not_take_unavailable_rows_for_absent_keys() {
         let (last, earlier) = commands.split_last().unwrap();
         earlier.iter().for_each(|command| drop(own.say(command)));
         let args: ArgsBuf = last.split(' ').collect();
-        let Execution::Later(answering) = own.session.execute(args.as_args()) else {
-            panic!("it is pending")
-        };
+        let Execution::Later(answering) = own.inner.execute(args.as_args()) else { panic!("it is pending") };
         // The commit conflicts, and the replica then begins to install a snapshot.
         late.settle();
         rows.await_rows(true);
-        let reply = runtime().block_on(answering).to_bytes(own.session.version());
+        let reply = runtime().block_on(answering).to_bytes(own.inner.version());
         assert!(reply.starts_with(b"-LOADING"), "{}", String::from_utf8_lossy(&reply));
     }
 }

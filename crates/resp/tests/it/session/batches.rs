@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use mnemon_resp::protocol::{ArgsBuf, Version};
-use mnemon_resp::{Execution, Host, Session, Settings};
+use mnemon_resp::{Execution, Host, Settings};
 use mnemon_store::ManualClock;
 use mnemon_table::Catalog;
 use mnemon_testkit::Late;
@@ -26,14 +26,14 @@ impl Site {
     }
 
     fn client(&self) -> Client {
-        Client { session: Session::new(self.host.clone(), "test") }
+        Client { inner: mnemon_resp::Client::new(self.host.clone(), "test") }
     }
 
     /// Starts each command on its own connection. Returns the replies, and the number of commits that were applied.
     fn run_together(&self, commands: &[&[&str]]) -> (Vec<String>, u64) {
         let clock = || self.catalog.database(0).local().unwrap().clock();
         let (before, start) = (clock(), |command: &&[&str]| {
-            match self.client().session.execute(command.iter().collect::<ArgsBuf>().as_args()) {
+            match self.client().inner.execute(command.iter().collect::<ArgsBuf>().as_args()) {
                 Execution::Later(answering) => answering,
                 _ => panic!("{command:?} needs a commit"),
             }

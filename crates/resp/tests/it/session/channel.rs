@@ -8,10 +8,10 @@ use super::{Client, Node, check};
 
 /// The queued push messages, as text.
 fn pushes(client: &mut Client) -> String {
-    let version = client.session.version();
+    let version = client.inner.version();
     let mut context = Context::from_waker(Waker::noop());
     let mut all = Vec::new();
-    while let Poll::Ready(push) = pin!(client.session.next_push()).poll(&mut context) {
+    while let Poll::Ready(push) = pin!(client.inner.next_push()).poll(&mut context) {
         push.write(version, &mut all);
     }
     String::from_utf8(all).unwrap()

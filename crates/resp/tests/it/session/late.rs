@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use mnemon_resp::{Host, Session, Settings};
+use mnemon_resp::{Host, Settings};
 use mnemon_table::Catalog;
 use mnemon_testkit::Pause;
 
 use super::Client;
 
 fn client(host: &Arc<Host>) -> Client {
-    Client { session: Session::new(host.clone(), "test") }
+    Client { inner: mnemon_resp::Client::new(host.clone(), "test") }
 }
 
 /// Swaps two attributes in the middle of a command. Returns its reply and the resulting record.

@@ -8,9 +8,9 @@ use super::{Client, Node, check};
 
 /// The next queued push message, as text.
 fn push(client: &mut Client) -> Option<String> {
-    let version = client.session.version();
+    let version = client.inner.version();
     let mut context = Context::from_waker(Waker::noop());
-    match pin!(client.session.next_push()).poll(&mut context) {
+    match pin!(client.inner.next_push()).poll(&mut context) {
         Poll::Ready(push) => Some(String::from_utf8(push.to_bytes(version)).unwrap()),
         Poll::Pending => None,
     }

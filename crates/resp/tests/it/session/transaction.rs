@@ -302,7 +302,7 @@ fn a_long_transaction_leaves_the_thread_to_others() {
         assert_eq!(client.say("INCR k"), "+QUEUED\r\n");
     }
     let exec: ArgsBuf = ["EXEC"].iter().collect();
-    let Execution::Later(answering) = client.session.execute(exec.as_args()) else {
+    let Execution::Later(answering) = client.inner.execute(exec.as_args()) else {
         panic!("the client's thread has run it");
     };
     let answers = runtime().block_on(answering).to_bytes(Version::Resp2);
