@@ -1,8 +1,8 @@
 //! Command definitions and lookup.
 //!
 //! A command is an entry in a static table ([`table::COMMANDS`]) with its name, arity, flags, keys, family
-//! and handler. Data commands are functions from arguments to a [`Plan`] and do not access rows. The client
-//! executes the plans.
+//! and handler. Data commands are functions from arguments to a [`Plan`] and do not access rows. The executor
+//! runs the plans.
 
 mod acl;
 pub(crate) mod argument;
@@ -55,6 +55,7 @@ mod table_row;
 mod table_schema;
 mod table_transform;
 mod table_wait;
+pub(crate) mod timeout;
 pub(crate) mod transaction;
 
 pub(crate) use channel::channel_closed_message;

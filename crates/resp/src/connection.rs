@@ -27,9 +27,10 @@ use tokio::time::Instant;
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::client::{CatchUpFuture, Client, Execution, Mode, PendingReply, may_change_data};
+use crate::client::Client;
 use crate::client_handle::Message;
 use crate::command;
+use crate::executor::{CatchUpFuture, Execution, Mode, PendingReply};
 use crate::host::Host;
 use crate::limit::Limit;
 use crate::protocol::{Limits, Parser, Progress};
@@ -96,7 +97,7 @@ pub(crate) struct Connection<S> {
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         if self.recorded_buffer_bytes > 0 {
-            self.host.client_memory.note(self.client.client_handle(), 0);
+            self.host.client_memory.note(&self.client.handle, 0);
         }
     }
 }
@@ -134,7 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// `ends` holds the client's address and the server address that it connected to.
     pub(crate) fn new(stream: S, ends: [String; 2], place: ConnectionSlot, limits: Limits) -> Self {
         let host = place.host.clone();
-        let client = Client::between(host.clone(), place.client, Some(place.number), ends);
+        let client = Client::between(&host, place.client, Some(place.number), ends);
         let guarded = !client.is_authenticated();
         let mut connection = Self {
             stream,
@@ -176,7 +177,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.write_mark = WriteMark::new(&self.host.catalog);
             let (turn, commands) = self.run_batch();
             self.show();
-            if let Some(reported) = self.client.take_subscriber_report() {
+            if let Some(reported) = self.client.subscriptions.take_subscriber_report() {
                 reported.await;
             }
             if !self.wait_until_durable(first).await? {
@@ -208,9 +209,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let Some(answer) = self.wait_while_connected(answering).await? else {
                         return self.close_gracefully().await;
                     };
-                    self.client.require_fresh_rows();
+                    self.client.executor.freshness.clear();
                     let Some(first) = self.deliver(answer).await? else { return self.overflow() };
-                    self.client.touch_rows();
+                    self.client.executor.touched = true;
                     if !self.wait_until_durable(first).await? {
                         return self.close_gracefully().await;
                     }
@@ -221,7 +222,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 BatchEnd::Later(answering, slow) => {
                     let mut answers = VecDeque::from([InFlightReply::pending(answering, slow)]);
-                    let (is_pipelined, began) = (self.client.take_proposed(), Instant::now());
+                    let is_pipelined = std::mem::take(&mut self.client.executor.proposed);
+                    let began = Instant::now();
                     if is_pipelined {
                         self.run_pipelined(&mut answers).await?;
                     }
@@ -235,7 +237,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                             return self.close_gracefully().await;
                         }
                     }
-                    self.client.replies_arrived();
+                    self.client.pipeline.replies_arrived(&mut self.client.executor);
                     if std::mem::take(&mut self.awaited.has_outage) && self.has_given_up(began).await? {
                         return self.close_gracefully().await;
                     }
@@ -258,7 +260,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let Self { client, parser, input, output, host, place, timer, bounds, seen, .. } = self;
         let stats = place.stats();
-        client.begin_batch();
+        client.executor.cached_clock.begin_batch();
         output.awaits_write &= output.len() > 0;
         timer.begin_batch(host, bounds);
         let (mut commands, mut looked_at) = (0, 0);
@@ -268,7 +270,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             let unread = input.unread();
             if commands >= looked_at && commands > 0 && !unread.is_empty() {
-                looked_at = commands + client.look_ahead(unread);
+                looked_at = commands + client.executor.look_ahead(unread);
             }
             match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => {
@@ -280,8 +282,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     commands += 1;
                     let found = command::find_with_index(args.name());
                     let timing = timer.begin(found, consumed);
-                    client.is_followed = consumed < unread.len();
-                    output.awaits_write |= may_change_data(client, found);
+                    client.pipeline.is_followed = consumed < unread.len();
+                    output.awaits_write |= client.may_change_data(found);
                     let execution = client.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.
@@ -290,7 +292,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         break BatchEnd::Behind(caught_up);
                     }
                     let slow = timer.end(timing, client, args, &execution, stats, bounds);
-                    match client.take_request_sender() {
+                    match client.request_sender.take() {
                         // A send error only means that the task that wanted the request bytes has ended.
                         Some(request_sender) => drop(request_sender.send(input.take(consumed))),
                         None => input.consume(consumed),
@@ -317,7 +319,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     break BatchEnd::NeedsInput(hint);
                 }
                 Err(error) => {
-                    host.stats.limits.hit(Limit::Request, &client.client_handle().peer, host.heartbeat_ms());
+                    host.stats.limits.hit(Limit::Request, &client.handle.peer, host.heartbeat_ms());
                     error.write_reply(output.buffer());
                     break BatchEnd::Close;
                 }
@@ -327,7 +329,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if commands > 0 {
             stats.coalescing.serve(seen);
         }
-        if let Some(lookups) = client.lookups().take() {
+        if let Some(lookups) = client.executor.lookups.take() {
             ThreadStats::count(&stats.hits, lookups.hits);
             ThreadStats::count(&stats.misses, lookups.misses);
         }
@@ -348,7 +350,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Publishes the client's state to its shared handle.
     fn show(&mut self) {
         self.client.show();
-        let client_handle = self.client.client_handle();
+        let client_handle = &self.client.handle;
         client_handle.unread.store(self.input.unread().len(), Relaxed);
         client_handle.pending.store(self.output.len(), Relaxed);
         self.record_buffer_size();
@@ -361,11 +363,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Ends the connection, by default because of its output limit.
     fn overflow(&self) -> io::Result<()> {
         self.check_close_reason()?;
-        self.host.stats.limits.hit(
-            Limit::Output,
-            &self.client.client_handle().peer,
-            self.host.heartbeat_ms(),
-        );
+        self.host.stats.limits.hit(Limit::Output, &self.client.handle.peer, self.host.heartbeat_ms());
         Err(io::ErrorKind::QuotaExceeded.into())
     }
 }

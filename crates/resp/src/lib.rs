@@ -5,7 +5,8 @@
 //! |---|---|
 //! | [`protocol`] | bytes ↔ arguments and replies; no I/O |
 //! | `command` | the command table; each command *plans* store operations and turns their outcomes into an [`Answer`] |
-//! | [`Client`] | the state of one client; runs commands and transactions; independent of sockets |
+//! | `executor` | runs commands and transactions for a user on a database; needs no client |
+//! | [`Client`] | the state of one client, with its executor; independent of sockets |
 //! | `connection` | one socket: reads, executes, and writes once per batch |
 //! | [`Server`] | listener, I/O threads, limits, shutdown |
 //!
@@ -26,6 +27,7 @@ mod connection;
 mod error;
 mod error_reply;
 mod eviction_policy;
+mod executor;
 mod failure;
 mod host;
 mod keyspace;
@@ -55,9 +57,10 @@ mod wakeup_queue;
 
 pub use answer::{Answer, HashPart};
 pub use bounds::{Bounds, ClientMemoryLimit, OutputLimit};
-pub use client::{CatchUpFuture, Client, Execution, PendingReply};
+pub use client::Client;
 pub use error::RespError;
 pub use eviction_policy::EvictionPolicy;
+pub use executor::{CatchUpFuture, Execution, PendingReply};
 pub use failure::Failure;
 pub use host::{ClientInfo, ClusterMap, ClusterNode, Host, Settings, Topology};
 pub use keyspace::KeyspaceEvents;

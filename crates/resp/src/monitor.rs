@@ -47,8 +47,8 @@ impl Monitors {
         if !self.is_any() || command.has(flag::ADMIN) {
             return;
         }
-        let (host, peer) = (client.host(), &client.client_handle().peer);
-        let (now_us, database) = (host.now_us(), client.planned_database());
+        let (host, peer) = (client.host(), &client.handle.peer);
+        let (now_us, database) = (host.now_us(), client.transaction.planned_database(&client.executor));
         let mut line = format!("+{}.{:06} [{database} {peer}]", now_us / 1_000_000, now_us % 1_000_000);
         for arg in slowlog::shorten(args).as_args().iter() {
             line.push(' ');

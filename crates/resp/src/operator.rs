@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use mnemon_table::WriteMark;
+use mnemon_table::{DATABASES, WriteMark};
 
 use crate::answer::Answer;
 use crate::client::Client;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, find, flag};
+use crate::executor::{Execution, Executor, NEEDS_CONNECTION, Origin, tables_of};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, Version, decode};
 
@@ -42,7 +43,7 @@ impl Host {
     /// Runs one command on the given database as the `default` user. Commands that need a connection, such as
     /// subscriptions and `MULTI`, are rejected.
     pub async fn run_for_operator(self: &Arc<Self>, database: usize, words: &[impl AsRef<[u8]>]) -> Reply {
-        self.run(Client::forwarded(self, database, Version::Resp3), words).await
+        self.run(Executor::new(self, database, Version::Resp3), words).await
     }
 
     /// Runs one command on the given database with the table permissions of `user`. `administers` also allows
@@ -55,24 +56,31 @@ impl Host {
         database: usize,
         words: &[impl AsRef<[u8]>],
     ) -> Reply {
-        let mut client = Client::forwarded(self, database, Version::Resp3);
-        if !client.act_for(user.as_bytes(), administers) {
+        let Some(user) = self.users.find(user.as_bytes()) else {
             return Reply::error("NOPERM the user that you are signed in as no longer exists");
-        }
-        self.run(client, words).await
+        };
+        let mut executor = Executor::new(self, database, Version::Resp3);
+        (executor.user, executor.origin) = (user, Origin::Server { administers });
+        self.run(executor, words).await
     }
 
-    async fn run(self: &Arc<Self>, mut client: Client, words: &[impl AsRef<[u8]>]) -> Reply {
+    async fn run(self: &Arc<Self>, mut executor: Executor, words: &[impl AsRef<[u8]>]) -> Reply {
         let args: ArgsBuf = words.iter().collect();
         let args = args.as_args();
-        if find(args.name()).is_some_and(needs_connection) {
-            return Reply::error("ERR this command needs a dedicated connection; use `mnemon shell`");
+        let command = find(args.name());
+        if command.is_some_and(needs_connection) {
+            return decoded(&NEEDS_CONNECTION);
+        }
+        if command.is_some_and(|command| matches!(command.run, Run::Client(_))) {
+            return match Client::of_operator(executor).execute(args) {
+                Execution::Done(answer) => decoded(&answer),
+                _ => decoded(&NEEDS_CONNECTION),
+            };
         }
         let mut mark = WriteMark::new(&self.catalog);
-        let answer = client.answer(args).await;
-        // A large write runs in another client.
-        let is_write = find(args.name()).is_some_and(|command| command.has(flag::WRITE));
-        let unsynced = (is_write || client.take_touched()).then(|| self.catalog.unsynced()).flatten();
+        let answer = executor.answer(args).await;
+        let is_write = command.is_some_and(|command| command.has(flag::WRITE));
+        let unsynced = (is_write || executor.touched).then(|| self.catalog.unsynced()).flatten();
         for durable in [mark.advance(&self.catalog), unsynced].into_iter().flatten() {
             if let Err(cause) = durable.await {
                 return Reply::error(format!(
@@ -99,8 +107,7 @@ impl Host {
         if let Some(subcommand) = command.subcommand(arg(args, 1)) {
             change = format!("{change} {}", subcommand.name.to_uppercase());
         }
-        let client = Client::forwarded(self, database, Version::Resp3);
-        for table in client.touched(command, args) {
+        for table in tables_of(command, args, database.min(DATABASES - 1)) {
             if let Some(name) = std::str::from_utf8(&table).ok().filter(|name| is_name(name)) {
                 change = format!("{change} {name}");
             }

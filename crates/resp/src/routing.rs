@@ -26,20 +26,19 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::answer::Answer;
-use crate::client::{PendingReply, tables_of};
 use crate::command::argument::arg;
 use crate::command::{self, Command, Family, Run, Splitting, flag};
+use crate::executor::{Mode, PendingReply, tables_of};
 use crate::failure::{Failure, is_cross_group};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::users::User;
 use call::CommandCall;
-use outbox::{BATCHED_BYTES_MAX, CallKind, FirstAttempt};
-
 pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
+use outbox::{BATCHED_BYTES_MAX, CallKind, FirstAttempt};
 pub(crate) use pipeline::{Placed, Stretch, is_simple};
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
@@ -52,6 +51,12 @@ pub(crate) struct Caller {
     pub(crate) database: usize,
     pub(crate) version: Version,
     pub(crate) speaks_cluster: bool,
+}
+
+impl Caller {
+    pub(crate) fn mode(&self) -> Mode {
+        if self.speaks_cluster { Mode::Cluster } else { Mode::Standalone }
+    }
 }
 
 /// A command that is ready to be routed.

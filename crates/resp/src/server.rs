@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::bounds::Bounds;
-use crate::client::Mode;
 use crate::error::RespError;
+use crate::executor::Mode;
 use crate::host::{Host, Settings};
 use crate::keyspace::KeyspaceEvents;
 use crate::protocol::Limits;

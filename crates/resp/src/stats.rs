@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use crate::client::Lookups;
 use crate::coalescing::Coalescing;
+use crate::executor::Lookups;
 use crate::limit::{Limit, LimitCounters};
 use crate::syncing::Syncing;
 use crate::wakeup_queue::WakeupQueue;

@@ -1,43 +1,42 @@
-//! Reports a client's drops, flushes and schema changes to the audit log.
+//! Reports a client's drops, flushes and schema changes to the audit log. Commands without a client are
+//! audited by the node or HTTP route that received them.
 
 use mnemon_table::diagnostics::PendingAudit;
 
-use super::{Client, Execution};
+use super::Client;
 use crate::answer::Answer;
 use crate::command::{Command, Found, flag};
+use crate::executor::Execution;
 use crate::protocol::{Args, Version};
 
-/// Runs a command that has the flag `AUDITED`.
-#[inline(never)]
-pub(super) fn execute(client: &mut Client, found: Found, args: Args<'_>) -> Execution {
-    let changes = found.map(|(_, command)| changes_of(client, command, args)).unwrap_or_default();
-    let execution = super::dispatch(client, found, args);
-    if changes.is_empty() || matches!(execution, Execution::Behind(_)) {
-        return execution;
+impl Client {
+    /// Runs a command that has the flag `AUDITED`.
+    #[inline(never)]
+    pub(super) fn execute_audited(&mut self, found: Found, args: Args<'_>) -> Execution {
+        let changes = found.map(|(_, command)| self.changes_of(command, args)).unwrap_or_default();
+        let execution = self.dispatch(found, args);
+        if changes.is_empty() || matches!(execution, Execution::Behind(_)) {
+            return execution;
+        }
+        let (catalog, client) = (&self.executor.host.catalog, &self.handle.peer);
+        let pending = PendingAudit::begin(catalog, self.executor.user.name(), client, changes.join("; "));
+        execution.map(move |answer: Answer| {
+            pending.end(&result(&answer));
+            answer
+        })
     }
-    let (catalog, peer) = (&client.host.catalog, &client.client_handle.peer);
-    let pending = PendingAudit::begin(catalog, client.user.name(), peer, changes.join("; "));
-    let end = move |answer: Answer| {
-        pending.end(&result(&answer));
-        answer
-    };
-    match execution {
-        Execution::Done(answer) => Execution::Done(end(answer)),
-        Execution::Later(answering) => Execution::Later(Box::pin(async move { end(answering.await) })),
-        other => other,
-    }
-}
 
-/// The changes that a command makes now. Those of a transaction are made by `EXEC`.
-fn changes_of(client: &Client, command: &Command, args: Args<'_>) -> Vec<String> {
-    match (&client.queue, command.name == "exec") {
-        (Some(queue), true) => queue
-            .with_databases(client.number)
-            .filter(|(command, ..)| command.has(flag::AUDITED))
-            .map(|(command, args, database)| describe(command, args, database))
-            .collect(),
-        (None, false) if client.authenticated => vec![describe(command, args, client.number)],
-        _ => Vec::new(),
+    /// The changes that a command makes now. Those of a transaction are made by `EXEC`.
+    fn changes_of(&self, command: &Command, args: Args<'_>) -> Vec<String> {
+        match (self.transaction.queue(), command.name == "exec") {
+            (Some(queue), true) => queue
+                .with_databases(self.executor.number)
+                .filter(|(command, ..)| command.has(flag::AUDITED))
+                .map(|(command, args, database)| describe(command, args, database))
+                .collect(),
+            (None, false) if self.authenticated => vec![describe(command, args, self.executor.number)],
+            _ => Vec::new(),
+        }
     }
 }
 

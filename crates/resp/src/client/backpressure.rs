@@ -4,61 +4,80 @@
 
 use std::pin::Pin;
 
-use super::{Client, Execution};
+use mnemon_platform::waits::Wait;
+
 use crate::command::{Command, Family, flag};
+use crate::executor::{Execution, Executor};
 use crate::host::Host;
 use crate::protocol::Args;
-use mnemon_platform::waits::Wait;
 
 type Turn = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// How long a command waits for unapplied writes. After that it runs, and is refused if it does not fit.
 const MEMORY_WAIT_MS: u64 = 5_000;
 
-impl Client {
+/// The waits of a client's current command.
+#[derive(Debug, Default)]
+pub(super) struct Backpressure {
+    /// Whether it has already waited for log space or for a long commit.
+    has_waited: bool,
+    /// When it began to wait for memory.
+    congested_since_ms: Option<u64>,
+}
+
+impl Backpressure {
     /// Returns a future to await if the command must wait for log space, memory or a long commit. A command waits
     /// for the log or a commit only once: after a timeout it runs, and the store rejects it if the log is still full.
     #[inline]
-    pub(super) fn await_turn(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
-        if std::mem::take(&mut self.has_waited) || !self.may_wait {
+    pub(super) fn await_turn(
+        &mut self,
+        executor: &Executor,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<Execution> {
+        if std::mem::take(&mut self.has_waited) {
             return None;
         }
-        let held = if self.host.catalog.has_long_commits() { self.await_commit(command, args) } else { None };
+        let held = if executor.host.catalog.has_long_commits() {
+            await_commit(executor, command, args)
+        } else {
+            None
+        };
         let cause = if held.is_some() { Wait::Lock } else { Wait::Disk };
         let turn = match held {
-            None if command.has(flag::WRITE) => self.await_log(command, args),
+            None if command.has(flag::WRITE) => await_log(executor, command, args),
             held => held,
         };
         self.has_waited = turn.is_some();
-        let turn = turn.or_else(|| await_memory(&self.host, command, &mut self.congested_since_ms))?;
+        let turn = turn.or_else(|| await_memory(&executor.host, command, &mut self.congested_since_ms))?;
         Some(Execution::Behind(Box::pin(async move {
             cause.during(turn).await;
             Ok(())
         })))
     }
+}
 
-    #[cold]
-    fn await_commit(&self, command: &Command, args: Args<'_>) -> Option<Turn> {
-        let catalog = &self.host.catalog;
-        match command.family {
-            // `INFO` and similar commands report the current state without waiting.
-            Family::Connection | Family::PubSub | Family::Server => None,
-            Family::Transactions if command.name != "exec" => None,
-            Family::Table => {
-                let name = std::str::from_utf8(args.get(1)?).ok()?;
-                Some(Box::pin(catalog.directory().replica(name).ok()?.here()?.after_long_commits()?))
-            }
-            _ => Some(Box::pin(self.database.here()?.after_long_commits()?)),
+#[cold]
+fn await_commit(executor: &Executor, command: &Command, args: Args<'_>) -> Option<Turn> {
+    let catalog = &executor.host.catalog;
+    match command.family {
+        // `INFO` and similar commands report the current state without waiting.
+        Family::Connection | Family::PubSub | Family::Server => None,
+        Family::Transactions if command.name != "exec" => None,
+        Family::Table => {
+            let name = std::str::from_utf8(args.get(1)?).ok()?;
+            Some(Box::pin(catalog.directory().replica(name).ok()?.here()?.after_long_commits()?))
         }
+        _ => Some(Box::pin(executor.database.here()?.after_long_commits()?)),
     }
+}
 
-    #[inline]
-    fn await_log(&self, command: &Command, args: Args<'_>) -> Option<Turn> {
-        let room = self.host.catalog.log_room(args.iter().map(<[u8]>::len).sum())?;
-        // `T.` commands always wait: they do not use the selected database, and on a node with a log most
-        // tables are on disk.
-        (self.database.is_logged() || command.family == Family::Table).then(|| Box::pin(room) as Turn)
-    }
+#[inline]
+fn await_log(executor: &Executor, command: &Command, args: Args<'_>) -> Option<Turn> {
+    let room = executor.host.catalog.log_room(args.iter().map(<[u8]>::len).sum())?;
+    // `T.` commands always wait: they do not use the selected database, and on a node with a log most
+    // tables are on disk.
+    (executor.database.is_logged() || command.family == Family::Table).then(|| Box::pin(room) as Turn)
 }
 
 /// `since_ms` is the time at which this command first had to wait.

@@ -1,8 +1,9 @@
 //! `CLIENT REPLY`: controls whether a client receives replies. Push messages are always sent.
 
+use super::Client;
 use crate::answer::Answer;
-use crate::client::{Client, Execution};
 use crate::command::Found;
+use crate::executor::Execution;
 use crate::protocol::Args;
 
 /// Which replies the client receives.
@@ -27,14 +28,6 @@ impl ReplyMode {
 }
 
 impl Client {
-    pub(crate) fn reply_mode(&self) -> ReplyMode {
-        self.reply_mode
-    }
-
-    pub(crate) fn set_reply_mode(&mut self, reply_mode: ReplyMode) {
-        self.reply_mode = reply_mode;
-    }
-
     /// Runs a command and suppresses its reply, unless the command turns replies on.
     #[cold]
     pub(super) fn execute_muted(&mut self, found: Found, args: Args<'_>) -> Execution {
@@ -54,15 +47,6 @@ impl Client {
         if self.reply_mode == ReplyMode::SkipThis {
             self.reply_mode = ReplyMode::On;
         }
-        match execution {
-            Execution::Done(answer) => Execution::Done(mute(answer)),
-            Execution::Later(answering) => Execution::Later(Box::pin(async { mute(answering.await) })),
-            Execution::Waiting(answering) => Execution::Waiting(Box::pin(async { mute(answering.await) })),
-            behind @ Execution::Behind(_) => behind,
-        }
+        execution.map(|answer| if answer.is_push() { answer } else { Answer::Static(b"") })
     }
-}
-
-fn mute(answer: Answer) -> Answer {
-    if answer.is_push() { answer } else { Answer::Static(b"") }
 }

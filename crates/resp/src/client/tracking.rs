@@ -2,12 +2,14 @@
 //!
 //! A connection writes invalidations only between commands, so one that follows a registration also follows the reply.
 
+mod no_loop;
+
 use super::Client;
-use super::no_loop::Proof;
 use crate::command::argument::arg;
 use crate::command::{COMMANDS, Command, Family, Run, flag};
 use crate::protocol::{Args, ArgsBuf};
 use crate::tracking::{Mode, Options};
+use no_loop::Proof;
 
 #[derive(Debug)]
 pub(crate) struct Tracking {
@@ -36,36 +38,30 @@ impl Tracking {
 }
 
 impl Client {
-    pub(crate) fn tracking(&mut self) -> Option<&mut Tracking> {
-        self.listening.tracking.as_deref_mut()
-    }
-
     pub(crate) fn start_tracking(&mut self, options: Options) {
-        let may_read = |database| self.user.may_read(format!("db{database}").as_bytes());
-        self.host.start_tracking(&self.client_handle, options.clone(), may_read);
+        let may_read = |database| self.executor.user.may_read(format!("db{database}").as_bytes());
+        self.host().start_tracking(&self.handle, options.clone(), may_read);
         if COMMANDS.get(self.last.0).is_some_and(|running| running.name == "exec") {
             // The transaction's reads were not registered.
-            self.host.invalidate_client(self.id());
+            self.host().invalidate_client(self.id());
         }
-        self.listening.tracking = Some(Box::new(Tracking { options, has_exception: false, opted_in: None }));
-        self.refresh_state();
+        self.tracking = Some(Box::new(Tracking { options, has_exception: false, opted_in: None }));
     }
 
     pub(crate) fn stop_tracking(&mut self) {
-        if self.listening.tracking.take().is_some() {
-            self.host.tracker.remove(self.id());
-            self.refresh_state();
+        if self.tracking.take().is_some() {
+            self.host().tracker.remove(self.id());
         }
     }
 
     /// Registers the keys of a command that is about to run, or those of the transaction for `EXEC`.
     pub(super) fn track(&mut self, command: &Command, args: Args<'_>) {
-        let Some(tracking) = &mut self.listening.tracking else { return };
+        let Some(tracking) = &mut self.tracking else { return };
         let mode = tracking.options.mode;
-        match (&self.queue, command.name) {
+        match (self.transaction.queue(), command.name) {
             (Some(queue), "exec") => {
                 let mut is_covered = tracking.covers(args);
-                for (command, args, database) in queue.with_databases(self.number) {
+                for (command, args, database) in queue.with_databases(self.executor.number) {
                     is_covered |= mode == Mode::OptIn && command.name == "client";
                     self.track_keys(command, args, database, is_covered);
                 }
@@ -73,22 +69,23 @@ impl Client {
             (Some(_), _) | (None, "multi" | "client") => {}
             (None, _) => {
                 let is_covered = tracking.covers(args);
-                self.track_keys(command, args, self.number, is_covered);
+                self.track_keys(command, args, self.executor.number, is_covered);
             }
         }
     }
 
     fn track_keys(&self, command: &Command, args: Args<'_>, database: usize, is_covered: bool) {
         let reads = command.has(flag::READONLY) || matches!(command.run, Run::Script(_));
-        let writer = (self.queue.is_none() && Proof::of(command, args).is_some()).then(|| self.id());
+        let writer =
+            (self.transaction.queue().is_none() && Proof::of(command, args).is_some()).then(|| self.id());
         let indexes = command.key_indexes(args).filter(|_| command.family != Family::Table);
         for key in indexes.map(|index| arg(args, index)) {
             if command.may_write() {
                 // The change itself may arrive after the reply, too late for the client to read its own write.
-                self.host.invalidate_readers(database, key, writer);
+                self.host().invalidate_readers(database, key, writer);
             }
             if reads && is_covered {
-                self.host.track_key(self.id(), database, key);
+                self.host().track_key(self.id(), database, key);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Blocking commands such as `BLPOP`, which wait for an element.
 //!
-//! A blocking command is tried immediately unless other clients are blocked on its keys (see `arrival.rs`), and
-//! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and in clients without a client, it is
+//! A blocking command is tried immediately unless other clients are blocked on its keys (see `executor/routing/arrival.rs`), and
+//! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and without a client, it is
 //! tried only once. A command that finds a locked database or no quorum, or keeps losing to other writers, waits
 //! until its own timeout.
 
@@ -14,68 +14,20 @@ use mnemon_table::QueuePlace;
 use mnemon_table::router::{Outcome, Rejected};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::arrival::awaited_by;
-use super::{Client, Execution, PendingReply};
+use super::Client;
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
-use crate::command::argument::{arg, integer};
+use crate::command::argument::arg;
 use crate::command::stream::read;
+use crate::command::timeout::blocking_timeout;
 use crate::command::{Command, START_IDS, find};
+use crate::executor::{Execution, PendingReply, awaited_by};
 use crate::failure::Failure;
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::{Caller, Routed};
 
 /// The pause before a blocked command is tried again after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The timeout used when a client sets none. It is longer than any process runs.
-const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
-
-/// How long a command may block.
-///
-/// # Errors
-/// Returns an error reply for an invalid timeout, even where the command would not block.
-pub(crate) fn blocking_timeout(command: &Command, args: Args<'_>) -> Result<Duration, Answer> {
-    match timeout_index(command, args) {
-        None => Ok(Duration::ZERO),
-        Some(place) if command.waits == i16::MAX => milliseconds(arg(args, place)),
-        Some(place) => seconds(arg(args, place)),
-    }
-}
-
-/// The index of a command's timeout; `None` if it does not block.
-pub(super) fn timeout_index(command: &Command, args: Args<'_>) -> Option<usize> {
-    let place = usize::from(command.waits.unsigned_abs());
-    match command.waits {
-        0 => None,
-        i16::MAX => read::timeout_index(args),
-        ..0 => Some(args.len().saturating_sub(place)),
-        _ => Some(place),
-    }
-}
-
-/// Parses an `XREAD` timeout in milliseconds; 0 means no limit.
-fn milliseconds(text: &[u8]) -> Result<Duration, Answer> {
-    let wait = integer(text).ok_or(Answer::error("ERR timeout is not an integer or out of range"))?;
-    let wait = u64::try_from(wait).map_err(|_| Answer::error("ERR timeout is negative"))?;
-    Ok(if wait == 0 { NO_LIMIT } else { Duration::from_millis(wait).min(NO_LIMIT) })
-}
-
-/// Parses a timeout in seconds; 0 means no limit.
-fn seconds(text: &[u8]) -> Result<Duration, Answer> {
-    const NO_NUMBER: Answer = Answer::error("ERR timeout is not a float or out of range");
-    let seconds: f64 = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(NO_NUMBER)?;
-    if seconds.is_nan() {
-        return Err(NO_NUMBER);
-    }
-    if seconds < 0.0 {
-        return Err(Answer::error("ERR timeout is negative"));
-    }
-    if seconds > NO_LIMIT.as_secs_f64() {
-        return Err(Answer::error("ERR timeout is out of range"));
-    }
-    Ok(if seconds == 0.0 { NO_LIMIT } else { Duration::from_secs_f64(seconds) })
-}
-
 /// A blocked command.
 struct Waiting {
     caller: Caller,
@@ -84,7 +36,7 @@ struct Waiting {
     place: QueuePlace,
     /// Replaces a `WRONGTYPE` error that is due to a value written during the wait. Null continues the wait.
     on_wrong_type: Answer,
-    client_handle: Arc<ClientHandle>,
+    handle: Arc<ClientHandle>,
 }
 
 /// Whether an attempt has failed because of a move or of other writers.
@@ -106,19 +58,19 @@ impl Client {
     #[cold]
     pub(super) fn run_waiting(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
         // Nothing starts behind a blocking command, so none of its steps may wait for others to join it.
-        self.is_followed = false;
+        self.pipeline.is_followed = false;
         let wait = match blocking_timeout(command, args) {
             Ok(wait) => wait,
             Err(refusal) => return Execution::Done(refusal),
         };
         if wait.is_zero() {
-            return self.run_anywhere(command, args);
+            return self.pipeline.run(&mut self.executor, command, args);
         }
         let start_ids = if command.name == "xread" { read::start_ids_request(args) } else { None };
         let Some(start_ids) = start_ids else { return self.try_then_wait(command, args, wait) };
         // Resolve `$` to an ID once, on the node that has the streams, so that every attempt reads from the
         // same position.
-        match self.run_anywhere(&START_IDS, start_ids.as_args()) {
+        match self.pipeline.run(&mut self.executor, &START_IDS, start_ids.as_args()) {
             Execution::Done(ids) if lacks_quorum(&ids) => {
                 self.wait_from(Box::pin(std::future::ready(ids)), command, args, wait)
             }
@@ -162,7 +114,9 @@ impl Client {
 
     fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
         let awaited = awaited_by(command, args);
-        let first: PendingReply = match self.first_attempt(command, args, &awaited) {
+        let diverted = self.executor.divert_first_attempt(command, args, &awaited);
+        let first = diverted.unwrap_or_else(|| self.pipeline.run(&mut self.executor, command, args));
+        let first: PendingReply = match first {
             Execution::Done(answer) if !must_wait(&answer) => {
                 return Execution::Done(answer);
             }
@@ -188,14 +142,14 @@ impl Client {
             // If another key causes the error, waiting would keep the element from the clients behind this one.
             Demand::ListElement | Demand::SortedSetMember => Answer::WrongType,
         };
-        self.client_handle.can_unblock.store(false, Relaxed);
+        self.handle.can_unblock.store(false, Relaxed);
         Waiting {
-            caller: self.caller(),
+            caller: self.executor.caller(),
             command,
             request: args.to_buf(),
-            place: QueuePlace::new(self.database.clone(), awaited),
+            place: QueuePlace::new(self.executor.database.clone(), awaited),
             on_wrong_type,
-            client_handle: self.client_handle.clone(),
+            handle: self.handle.clone(),
         }
     }
 }
@@ -217,7 +171,7 @@ impl Waiting {
     /// Repeats a read until its keys have a quorum. Returns `None` if the deadline passes first.
     async fn read_with_quorum(&mut self, request: ArgsBuf, until: Instant) -> Option<Answer> {
         let command = find(request.as_args().name()).unwrap_or(&START_IDS);
-        self.client_handle.can_unblock.store(true, Relaxed);
+        self.handle.can_unblock.store(true, Relaxed);
         loop {
             timeout_at(until, sleep(RETRY_PAUSE)).await.ok()?;
             let reading = Routed::new(self.caller.clone(), command, request.as_args()).run();
@@ -231,7 +185,7 @@ impl Waiting {
     /// Tries the command again at each of its turns, until it has a result or the deadline passes.
     async fn finish(mut self, mut answer: Answer, until: Instant) -> Answer {
         while must_wait(&answer) {
-            self.client_handle.can_unblock.store(true, Relaxed);
+            self.handle.can_unblock.store(true, Relaxed);
             if is_held_up(&answer) {
                 sleep_until(until.min(Instant::now() + RETRY_PAUSE)).await;
                 if Instant::now() >= until {
@@ -244,7 +198,7 @@ impl Waiting {
             } else if Instant::now() >= until || timeout_at(until, self.place.wait()).await.is_err() {
                 return Reply::NullArray.into();
             }
-            self.client_handle.can_unblock.store(false, Relaxed);
+            self.handle.can_unblock.store(false, Relaxed);
             answer = self.attempt().await;
             if matches!(answer, Answer::WrongType) {
                 answer = self.on_wrong_type.clone();
@@ -262,14 +216,5 @@ mod tests {
     fn a_command_that_has_lost_to_other_writers_keeps_waiting() {
         assert!(must_wait(&Answer::refused(&mnemon_table::TableError::Aborted(String::new()))));
         assert!(!must_wait(&Answer::error("ABORTED is only the text of this error")));
-    }
-
-    #[test]
-    fn timeouts_are_seconds() {
-        assert_eq!(seconds(b"0.25").unwrap(), Duration::from_millis(250));
-        assert_eq!(seconds(b"0").unwrap(), NO_LIMIT);
-        for refused in ["", "x", "nan", "-1", "1e300", "inf"] {
-            assert!(seconds(refused.as_bytes()).is_err(), "{refused}");
-        }
     }
 }

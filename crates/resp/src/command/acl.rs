@@ -2,10 +2,10 @@
 //! changes them.
 
 use crate::answer::Answer;
-use crate::client::Client;
 use crate::command::argument::{arg, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
+use crate::executor::Executor;
 use crate::protocol::{Args, Reply};
 use crate::users::User;
 
@@ -33,11 +33,11 @@ const HELP: &[&str] = &[
 ];
 
 /// `ACL WHOAMI|LIST|USERS|GETUSER|HELP`
-pub(super) fn acl(client: &mut Client, args: Args<'_>) -> Answer {
+pub(super) fn acl(executor: &mut Executor, args: Args<'_>) -> Answer {
     let subcommand = arg(args, 1);
-    let users = &client.host().users;
+    let users = &executor.host.users;
     if is("WHOAMI", subcommand) {
-        return Reply::bulk(client.user().name().as_bytes()).into();
+        return Reply::bulk(executor.user.name().as_bytes()).into();
     }
     if is("USERS", subcommand) {
         let names = users.all().into_iter().map(|user| Reply::bulk(user.name().as_bytes()));

@@ -4,10 +4,12 @@
 use mnemon_channels::{Audience as _, Kind};
 
 use crate::answer::Answer;
-use crate::client::{Client, Mode, table_of_channel};
+use crate::client::{Client, table_of_channel};
 use crate::command::argument::{arg, is};
 use crate::command::entry::Subcommand;
+use crate::command::subscription::subscribable_table;
 use crate::error_reply;
+use crate::executor::{Executor, Mode};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 
@@ -53,7 +55,7 @@ pub(crate) fn channel_closed_message(channel: &[u8], left: usize) -> Answer {
 }
 
 fn join(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
-    if !client.can_subscribe(kind, names) {
+    if !client.subscriptions.can_subscribe(kind, names) {
         // Send one error for the whole command, because clients treat an error as its last reply.
         return Answer::error(
             "TOOLARGE too many subscriptions on this connection; use a pattern or another connection",
@@ -64,7 +66,7 @@ fn join(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) ->
     {
         return refused;
     }
-    let confirm = |name| confirmation(word, Some(name), client.listen(kind, name));
+    let confirm = |name| confirmation(word, Some(name), client.subscriptions.listen(kind, name));
     Answer::Several(names.iter().map(confirm).collect())
 }
 
@@ -72,9 +74,10 @@ fn join(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) ->
 /// none is subscribed to, because the command can return only one error.
 fn subscribe_to_tables(client: &mut Client, channels: Args<'_>) -> Result<(), Answer> {
     let tables = channels.iter().filter_map(|channel| Some((channel, table_of_channel(channel)?)));
-    let found = tables.map(|(channel, name)| Ok((channel, client.subscribable_table(name)?)));
+    let found = tables.map(|(channel, name)| Ok((channel, subscribable_table(&client.executor, name)?)));
     for (channel, table) in found.collect::<Result<Vec<_>, Answer>>()? {
         client
+            .subscriptions
             .subscribe_via_channel(channel, table)
             .map_err(|error| error_reply::from_table_error(&error))?;
     }
@@ -83,9 +86,9 @@ fn subscribe_to_tables(client: &mut Client, channels: Args<'_>) -> Result<(), An
 
 fn part(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
     // Without names, unsubscribe from everything.
-    let all = if names.is_empty() { client.subscribed_names(kind) } else { Vec::new() };
+    let all = if names.is_empty() { client.subscriptions.subscribed_names(kind) } else { Vec::new() };
     let mut leave = |name: Option<&[u8]>| {
-        let left = client.ignore(kind, name.unwrap_or_default());
+        let left = client.subscriptions.ignore(kind, name.unwrap_or_default());
         confirmation(word, name, left)
     };
     // Messages published earlier must be sent before the confirmation, and none after it.
@@ -94,7 +97,7 @@ fn part(client: &mut Client, kind: Kind, word: &'static str, names: Args<'_>) ->
         [] => names.iter().map(|name| leave(Some(name))).collect(),
         all => all.iter().map(|name| leave(Some(name))).collect(),
     };
-    let mut answers = client.take_messages();
+    let mut answers = client.subscriptions.take_messages();
     answers.extend(farewells);
     Answer::Several(answers)
 }
@@ -140,10 +143,10 @@ pub(super) fn spublish(host: &Host, args: Args<'_>) -> Answer {
 }
 
 /// `PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP`
-pub(super) fn pubsub(client: &mut Client, args: Args<'_>) -> Answer {
-    let host = client.host();
+pub(super) fn pubsub(executor: &mut Executor, args: Args<'_>) -> Answer {
+    let host = &executor.host;
     // Redis Cluster clients ask every node and add up the replies.
-    let remote = (client.mode() != Mode::Cluster).then_some(host.channels().remote());
+    let remote = (executor.mode != Mode::Cluster).then_some(host.channels().remote());
     let names = |kind: Kind, pattern: Option<&[u8]>| {
         let mut names = host.channels().names(kind, pattern);
         names.extend(remote.into_iter().flat_map(|remote| remote.names(kind, pattern)));
@@ -151,7 +154,7 @@ pub(super) fn pubsub(client: &mut Client, args: Args<'_>) -> Answer {
         names.dedup();
         names
     };
-    let rights = client.user().rights();
+    let rights = executor.user.rights();
     let is_visible =
         |kind, channel: &[u8]| rights.as_ref().is_none_or(|rights| rights.may_subscribe(kind, channel));
     let subcommand = arg(args, 1);

@@ -109,16 +109,16 @@ pub(super) fn client(client: &mut Client, args: Args<'_>) -> Answer {
     let Some(subcommand) = args.get(1) else { return error_reply::SYNTAX };
     match subcommand.to_ascii_lowercase().as_slice() {
         b"id" => Answer::Int(i64::try_from(client.id()).unwrap_or(i64::MAX)),
-        b"getname" if client.name().is_empty() => Answer::NULL,
-        b"getname" => Reply::bulk(client.name()).into(),
+        b"getname" if client.handle.name().is_empty() => Answer::NULL,
+        b"getname" => Reply::bulk(client.handle.name()).into(),
         b"setname" => set_name(client, arg(args, 2)),
         b"setinfo" => set_info(client, arg(args, 2), arg(args, 3)),
         b"info" => listing::info(client),
         b"list" => listing::list(client, args.skip(2)),
         b"kill" => kill::kill(client, args.skip(2)),
         b"reply" => reply(client, arg(args, 2)),
-        b"no-evict" => set_flag(&client.client_handle().no_evict, arg(args, 2)),
-        b"no-touch" => set_flag(&client.client_handle().no_touch, arg(args, 2)),
+        b"no-evict" => set_flag(&client.handle.no_evict, arg(args, 2)),
+        b"no-touch" => set_flag(&client.handle.no_touch, arg(args, 2)),
         b"pause" => pause(client.host(), args.skip(2)),
         b"unpause" => {
             client.host().pause.end();
@@ -136,7 +136,7 @@ pub(super) fn client(client: &mut Client, args: Args<'_>) -> Answer {
 fn set_name(client: &mut Client, name: &[u8]) -> Answer {
     match check_name(name) {
         Ok(()) => {
-            client.client_handle().set_name(name);
+            client.handle.set_name(name);
             Answer::OK
         }
         Err(refusal) => refusal,
@@ -152,7 +152,7 @@ fn set_info(client: &Client, attribute: &[u8], value: &[u8]) -> Answer {
         let text = " cannot contain spaces, newlines or special characters.";
         return error_reply::with_quoted_input("ERR ", attribute, text);
     }
-    let mut library = client.client_handle().library.lock();
+    let mut library = client.handle.library.lock();
     let field = if is("LIB-NAME", attribute) { &mut library.0 } else { &mut library.1 };
     *field = String::from_utf8_lossy(value).into();
     Answer::OK
@@ -160,14 +160,14 @@ fn set_info(client: &Client, attribute: &[u8], value: &[u8]) -> Answer {
 
 fn reply(client: &mut Client, how: &[u8]) -> Answer {
     if is("ON", how) {
-        client.set_reply_mode(ReplyMode::On);
+        client.reply_mode = ReplyMode::On;
         return Answer::OK;
     }
     if is("OFF", how) {
-        client.set_reply_mode(ReplyMode::Off);
+        client.reply_mode = ReplyMode::Off;
     } else if is("SKIP", how) {
-        if client.reply_mode() != ReplyMode::Off {
-            client.set_reply_mode(ReplyMode::SkipNext);
+        if client.reply_mode != ReplyMode::Off {
+            client.reply_mode = ReplyMode::SkipNext;
         }
     } else {
         return error_reply::SYNTAX;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use mnemon_table::{Partitioned, SLOTS, slot};
 
 use crate::answer::Answer;
-use crate::client::{Client, Mode};
 use crate::command::Context;
 use crate::command::argument::{arg, integer, is};
 use crate::command::entry::Subcommand;
 use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
+use crate::executor::{Executor, Mode};
 use crate::host::{ClusterMap, ClusterNode};
 use crate::protocol::{Args, Reply};
 
@@ -39,19 +39,19 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
 }
 
 /// `READONLY`: serves reads from the local replica without contacting other nodes.
-pub(super) fn read_only(client: &mut Client, _: Args<'_>) -> Answer {
-    client.read_here(true);
+pub(super) fn read_only(executor: &mut Executor, _: Args<'_>) -> Answer {
+    executor.freshness.allows_stale_reads = true;
     Answer::OK
 }
 
 /// `ASKING`
-pub(super) fn asking(client: &mut Client, _: Args<'_>) -> Answer {
-    if client.mode() == Mode::Cluster { Answer::OK } else { DISABLED }
+pub(super) fn asking(executor: &mut Executor, _: Args<'_>) -> Answer {
+    if executor.mode == Mode::Cluster { Answer::OK } else { DISABLED }
 }
 
 /// `READWRITE`
-pub(super) fn read_write(client: &mut Client, _: Args<'_>) -> Answer {
-    client.read_here(false);
+pub(super) fn read_write(executor: &mut Executor, _: Args<'_>) -> Answer {
+    executor.freshness.allows_stale_reads = false;
     Answer::OK
 }
 
@@ -96,14 +96,14 @@ fn number(number: usize) -> Reply {
 }
 
 /// `CLUSTER` and its subcommands.
-pub(super) fn cluster(client: &mut Client, args: Args<'_>) -> Answer {
-    if client.mode() != Mode::Cluster {
+pub(super) fn cluster(executor: &mut Executor, args: Args<'_>) -> Answer {
+    if executor.mode != Mode::Cluster {
         return DISABLED;
     }
     if is("KEYSLOT", arg(args, 1)) {
         return Answer::Int(slot(arg(args, 2)).into());
     }
-    let host = client.host();
+    let host = &executor.host;
     let of: Option<Arc<Partitioned>> = host.catalog.partitioned(0);
     let names = of.as_ref().map(|of| of.names().to_vec()).unwrap_or_default();
     let map = host.topology().map(|topology| topology.map(&names)).unwrap_or_default();

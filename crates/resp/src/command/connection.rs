@@ -1,10 +1,11 @@
 //! Connection commands: handshake, authentication, database selection and closing.
 
 use crate::answer::Answer;
-use crate::client::{Client, Execution, Mode};
+use crate::client::Client;
 use crate::command::argument::{self, arg, integer, is};
 use crate::command::client;
 use crate::error_reply;
+use crate::executor::{Execution, Executor, Mode};
 use crate::protocol::{Args, Reply, Version};
 
 /// The Redis version that the server reports. redis-py refuses client-side caching below 7.4.
@@ -12,20 +13,23 @@ pub(crate) const REDIS_VERSION: &str = "7.4.0";
 
 /// `PING [message]`
 pub(super) fn ping(client: &mut Client, args: Args<'_>) -> Answer {
-    if args.len() > 2 {
-        return error_reply::arity("ping");
-    }
-    if client.is_subscriber() {
+    if client.is_subscriber() && args.len() <= 2 {
         return Reply::Array(vec![Reply::StaticBulk("pong"), Reply::bulk(arg(args, 1))]).into();
     }
-    match args.get(1) {
-        Some(message) => Reply::bulk(message).into(),
-        None => Answer::Static(b"+PONG\r\n"),
+    pong(args)
+}
+
+/// The reply to `PING` outside subscriber mode.
+pub(crate) fn pong(args: Args<'_>) -> Answer {
+    match args.len() {
+        1 => Answer::Static(b"+PONG\r\n"),
+        2 => Reply::bulk(arg(args, 1)).into(),
+        _ => error_reply::arity("ping"),
     }
 }
 
 /// `ECHO message`
-pub(super) fn echo(_: &mut Client, args: Args<'_>) -> Answer {
+pub(super) fn echo(_: &mut Executor, args: Args<'_>) -> Answer {
     Reply::bulk(arg(args, 1)).into()
 }
 
@@ -38,13 +42,13 @@ pub(crate) fn selected(args: Args<'_>) -> Result<usize, Answer> {
 }
 
 /// `SELECT index`
-pub(super) fn select(client: &mut Client, args: Args<'_>) -> Answer {
+pub(super) fn select(executor: &mut Executor, args: Args<'_>) -> Answer {
     match selected(args) {
-        Ok(1..) if client.mode() == Mode::Cluster => {
+        Ok(1..) if executor.mode == Mode::Cluster => {
             Answer::error("ERR SELECT is not allowed in cluster mode")
         }
         Ok(number) => {
-            client.select(number);
+            executor.select(number);
             Answer::OK
         }
         Err(refusal) => refusal,
@@ -78,18 +82,19 @@ pub(super) fn hello(client: &mut Client, args: Args<'_>) -> Answer {
         );
     }
     if let Some(name) = greeting.name {
-        client.client_handle().set_name(name);
+        client.handle.set_name(name);
     }
     if let Some(version) = greeting.version {
         client.set_version(version);
     }
     let version = if client.version() == Version::Resp3 { 3 } else { 2 };
+    let mode = if client.executor.mode == Mode::Sentinel { "sentinel" } else { "standalone" };
     let facts = [
         ("server", Reply::StaticBulk("redis")),
         ("version", Reply::StaticBulk(REDIS_VERSION)),
         ("proto", Reply::Int(version)),
         ("id", Reply::Int(i64::try_from(client.id()).unwrap_or(i64::MAX))),
-        ("mode", Reply::StaticBulk(if client.mode() == Mode::Sentinel { "sentinel" } else { "standalone" })),
+        ("mode", Reply::StaticBulk(mode)),
         ("role", Reply::StaticBulk(if client.host().replica_of().is_some() { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];
@@ -142,7 +147,7 @@ pub(super) fn auth(client: &mut Client, args: Args<'_>) -> Answer {
 
 /// `QUIT`
 pub(super) fn quit(client: &mut Client, _: Args<'_>) -> Execution {
-    client.close();
+    client.closing = true;
     Execution::Done(Answer::OK)
 }
 

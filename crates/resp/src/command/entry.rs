@@ -1,11 +1,12 @@
 //! An entry of the command table: a command's name, arguments and properties.
 
-use crate::client::{Client, Execution};
+use crate::client::Client;
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
 use crate::command::sort::store_key_index;
 use crate::command::splitting::Splitting;
 use crate::command::table_schema::SchemaFuture;
+use crate::executor::{Execution, Executor};
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::script::workspace::Workspace;
@@ -160,14 +161,16 @@ pub(crate) enum MovableKeys {
 pub(crate) enum Run {
     /// Reads or writes rows by building a plan.
     Data(for<'a> fn(&Context<'_>, Args<'a>) -> Plan<'a>),
-    /// Acts on the client or the server. Replies immediately, also inside `EXEC`.
+    /// Acts on the client. Replies immediately, also inside `EXEC`.
     Client(fn(&mut Client, Args<'_>) -> crate::Answer),
+    /// Like `Client`, but needs only the user, the mode or the selected database.
+    Executor(fn(&mut Executor, Args<'_>) -> crate::Answer),
     /// Acts on the server. Replies immediately; inside `EXEC` it runs once the transaction has committed.
     Host(fn(&Host, Args<'_>) -> crate::Answer),
     /// Changes the client's mode, as `EXEC` and `QUIT` do. Never queued by `MULTI`.
     Control(fn(&mut Client, Args<'_>) -> Execution),
     /// Runs a script. Inside `MULTI` it runs together with the other commands.
-    Script(fn(&mut Client, Args<'_>) -> Execution),
+    Script(fn(&mut Executor, Args<'_>) -> Execution),
     /// Runs a command whose keys depend on the values it reads, such as `SORT`, or that must queue for a contended
     /// key, such as `PFADD`. All its steps form one commit.
     Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),
@@ -209,6 +212,11 @@ pub(crate) fn fits(arity: i16, count: usize) -> bool {
 }
 
 impl Run {
+    /// Whether a transaction's [`Owner`](crate::executor::transaction::Owner) runs the command.
+    pub(crate) fn needs_owner(&self) -> bool {
+        matches!(self, Self::Client(_) | Self::Executor(_))
+    }
+
     /// Whether the command reads and writes in several steps that form one commit, as scripts and `SORT` do.
     pub(crate) fn has_steps(&self) -> bool {
         matches!(self, Self::Script(_) | Self::Stepwise(_))

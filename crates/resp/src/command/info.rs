@@ -11,10 +11,10 @@ use mnemon_table::schema::Storage;
 use mnemon_table::{DATABASES, Table};
 
 use crate::answer::Answer;
-use crate::client::{Client, Execution, Mode};
 use crate::command::argument::is;
 use crate::command::connection::REDIS_VERSION;
 use crate::command::replication::{effective_durability, role};
+use crate::executor::{Execution, Executor, Mode};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::users::User;
@@ -40,18 +40,18 @@ const SECTIONS: [Section; 14] = [
 ];
 
 /// `INFO [section [section ...]]`
-pub(super) fn info(client: &mut Client, args: Args<'_>) -> Answer {
-    render(client.host(), client.user(), &requested_sections(args), client.mode())
+pub(super) fn info(executor: &mut Executor, args: Args<'_>) -> Answer {
+    render(&executor.host, &executor.user, &requested_sections(args), executor.mode)
 }
 
 /// Like `info`, but first fetches the sizes of remote databases, for at most a second. Returns `None` if the reply
 /// needs none.
-pub(crate) fn with_remote_sizes(client: &Client, args: Args<'_>) -> Option<Execution> {
+pub(crate) fn with_remote_sizes(executor: &Executor, args: Args<'_>) -> Option<Execution> {
     let sections = requested_sections(args);
-    if client.mode() != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
+    if executor.mode != Mode::Standalone || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
         return None;
     }
-    let (host, user) = (client.host().clone(), client.user().clone());
+    let (host, user) = (executor.host.clone(), executor.user.clone());
     let remote: Vec<_> = (0..DATABASES).filter_map(|number| remote_database(&host, number)).collect();
     if remote.is_empty() {
         return None;

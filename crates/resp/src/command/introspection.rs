@@ -3,12 +3,12 @@
 use mnemon_channels::glob;
 
 use crate::answer::Answer;
-use crate::client::Client;
 use crate::command::argument::{arg, is};
 use crate::command::entry::{Command, Family, MovableKeys, Subcommand, fits as fits_arity, flag};
 use crate::command::lookup::find;
 use crate::command::table::COMMANDS;
 use crate::error_reply;
+use crate::executor::Executor;
 use crate::protocol::{Args, Reply};
 
 /// The subcommands.
@@ -21,7 +21,7 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 ];
 
 /// `COMMAND`, `COMMAND COUNT|DOCS|GETKEYS|INFO|LIST`
-pub(super) fn command(_: &mut Client, args: Args<'_>) -> Answer {
+pub(super) fn command(_: &mut Executor, args: Args<'_>) -> Answer {
     let Some(subcommand) = args.get(1) else {
         return Reply::Array(COMMANDS.iter().map(entry).collect()).into();
     };

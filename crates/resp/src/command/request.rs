@@ -8,10 +8,10 @@ use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, lim
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::client::PendingReply;
 use crate::command::key::walk::KeyQuery;
 use crate::command::record;
 use crate::error_reply;
+use crate::executor::PendingReply;
 use crate::host::Host;
 use crate::protocol::writer;
 

@@ -8,8 +8,8 @@ use super::argument::{arg, integer, is};
 use super::channel::help;
 use super::entry::Subcommand;
 use crate::answer::Answer;
-use crate::client::{Client, Execution};
 use crate::error_reply;
+use crate::executor::{Execution, Executor};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
@@ -84,10 +84,10 @@ pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
 }
 
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`
-pub(super) fn eval(client: &mut Client, args: Args<'_>) -> Execution {
-    match parse_script_call(client.host(), args) {
-        Ok(call) => client.run_steps(Work::Script(call), args),
-        Err(_) if is_sequence(args) => client.run_steps(Work::Sequence, args),
+pub(super) fn eval(executor: &mut Executor, args: Args<'_>) -> Execution {
+    match parse_script_call(&executor.host, args) {
+        Ok(call) => executor.run_steps(Work::Script(call), args),
+        Err(_) if is_sequence(args) => executor.run_steps(Work::Sequence, args),
         Err(refusal) => Execution::Done(refusal),
     }
 }

@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 
 use crate::answer::Answer;
-use crate::client::{Client, Mode};
+use crate::client::Client;
 use crate::command::argument::arg;
 use crate::command::channel::help;
 use crate::command::entry::Subcommand;
+use crate::executor::{Executor, Mode};
 use crate::protocol::{Args, Reply};
 use crate::sentinel::{Endpoint, Instance, Sentinel};
 
@@ -63,8 +64,8 @@ impl Layout {
     fn of(client: &Client, sentinel: &Sentinel) -> Self {
         let (host, (ready, is_ready)) = (client.host(), sentinel.ready_nodes());
         // The client is known to reach this host.
-        let local: SocketAddr = client.client_handle().local.parse().unwrap_or(host.addr);
-        let port = if client.mode() == Mode::Sentinel { host.addr.port() } else { local.port() };
+        let local: SocketAddr = client.handle.local.parse().unwrap_or(host.addr);
+        let port = if client.executor.mode == Mode::Sentinel { host.addr.port() } else { local.port() };
         let address =
             sentinel.settings.announced.clone().unwrap_or((local.ip().to_canonical().to_string(), port));
         let own = Instance { id: host.run_id.clone(), sentinel: address.clone(), address, is_this: true };
@@ -156,10 +157,10 @@ pub(super) fn sentinel(client: &mut Client, args: Args<'_>) -> Answer {
 }
 
 /// `ROLE`. Every node accepts writes, so it is a master unless Sentinel clients expect otherwise.
-pub(super) fn role(client: &mut Client, _: Args<'_>) -> Answer {
-    let (host, word) = (client.host(), Reply::StaticBulk);
+pub(super) fn role(executor: &mut Executor, _: Args<'_>) -> Answer {
+    let (host, word) = (&executor.host, Reply::StaticBulk);
     Answer::from(Reply::Array(
-        match (host.sentinel.as_ref().filter(|_| client.mode() == Mode::Sentinel), host.replica_of()) {
+        match (host.sentinel.as_ref().filter(|_| executor.mode == Mode::Sentinel), host.replica_of()) {
             (Some(sentinel), _) => {
                 vec![word("sentinel"), Reply::Array(vec![Reply::bulk(&sentinel.settings.name)])]
             }

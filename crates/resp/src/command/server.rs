@@ -1,11 +1,12 @@
 //! Server commands: the time, and stubs for commands that tools call.
 
 use crate::answer::Answer;
-use crate::client::{Client, Execution};
+use crate::client::Client;
 use crate::command::argument::{arg, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
 use crate::error_reply;
+use crate::executor::Execution;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 
@@ -18,7 +19,7 @@ pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
 
 /// `DEBUG` can stop or crash a server. Redis rejects it unless it is enabled; here it is always rejected.
 pub(super) fn debug(client: &mut Client, _: Args<'_>) -> Execution {
-    client.fail_transaction();
+    client.transaction.fail();
     Execution::Done(Answer::error(
         "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from \
          a local connection, otherwise you need to set this option in the configuration file, and then restart \
@@ -28,7 +29,7 @@ pub(super) fn debug(client: &mut Client, _: Args<'_>) -> Execution {
 
 /// `MONITOR`
 pub(super) fn monitor(client: &mut Client, _: Args<'_>) -> Answer {
-    client.set_monitor(true);
+    client.subscriptions.set_monitor(true);
     Answer::OK
 }
 

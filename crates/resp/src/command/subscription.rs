@@ -12,15 +12,18 @@
 //! Clients whose libraries do not support these messages can subscribe to the channel
 //! `__mnemon__:table:NAME`, which carries each event as a JSON message.
 
+use std::sync::Arc;
+
 use mnemon_store::Cause;
 use mnemon_table::{Detail, Event, Table, TableError};
 use mnemon_term::{Term, TermRef, json};
 
 use crate::answer::Answer;
-use crate::client::{Client, Execution, NewSubscription};
+use crate::client::{Client, NewSubscription};
 use crate::command::argument::{arg, is};
-use crate::command::record;
+use crate::command::{named_table, record};
 use crate::error_reply;
+use crate::executor::{Execution, Executor};
 use crate::protocol::{Args, Reply};
 
 /// `T.SUBSCRIBE table [DETAILED]`
@@ -33,14 +36,14 @@ pub(super) fn subscribe(client: &mut Client, args: Args<'_>) -> Execution {
             return Execution::Done(error_reply::with_quoted_input("ERR unknown option '", option, after));
         }
     };
-    let followed = client.subscribable_table(arg(args, 1)).and_then(|table| {
-        client.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
+    let followed = subscribable_table(&client.executor, arg(args, 1)).and_then(|table| {
+        client.subscriptions.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
     });
     let NewSubscription { name, clock, start } = match followed {
         Ok(followed) => followed,
         Err(refusal) => return Execution::Done(refusal),
     };
-    let count = Reply::Int(i64::try_from(client.subscriptions()).unwrap_or(i64::MAX));
+    let count = Reply::Int(i64::try_from(client.subscriptions.followed_count()).unwrap_or(i64::MAX));
     let clock = Reply::Int(i64::try_from(clock).unwrap_or(i64::MAX));
     let answer = Reply::Array(vec![Reply::StaticBulk("t.subscribe"), Reply::bulk(name), count, clock]);
     match start {
@@ -53,16 +56,22 @@ pub(super) fn subscribe(client: &mut Client, args: Args<'_>) -> Execution {
     }
 }
 
+/// Looks up a table to subscribe to, wherever its rows are.
+pub(super) fn subscribable_table(executor: &Executor, name: &[u8]) -> Result<Arc<Table>, Answer> {
+    let whole = std::str::from_utf8(name).ok().and_then(|name| executor.host.catalog.get(name).ok());
+    whole.filter(|table| table.is_remote()).map_or_else(|| named_table(&executor.context(), name), Ok)
+}
+
 /// `T.UNSUBSCRIBE [table ...]`: without tables, all.
 pub(super) fn unsubscribe(client: &mut Client, args: Args<'_>) -> Execution {
     let names: Vec<String> = if args.len() > 1 {
         args.skip(1).iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
     } else {
-        client.followed()
+        client.subscriptions.followed()
     };
-    names.iter().for_each(|name| client.unfollow(name));
+    names.iter().for_each(|name| client.subscriptions.unfollow(name));
     let mut names = names.into_iter();
-    let mut parts = ended(names.next(), client.subscriptions());
+    let mut parts = ended(names.next(), client.subscriptions.followed_count());
     parts.extend(names.map(Reply::bulk));
     Execution::Done(Reply::Array(parts).into())
 }

@@ -3,19 +3,19 @@
 use mnemon_table::TableChange;
 
 use crate::answer::Answer;
-use crate::client::Client;
 use crate::command::argument::arg;
 use crate::command::plan::Context;
 use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
+use crate::executor::Executor;
 use crate::protocol::{Args, Reply};
 
 /// `T.CHANGES`: the running and queued changes, oldest first.
-pub(super) fn changes(client: &mut Client, _: Args<'_>) -> Answer {
-    let catalog = &client.host().catalog;
+pub(super) fn changes(executor: &mut Executor, _: Args<'_>) -> Answer {
+    let catalog = &executor.host.catalog;
     let mut changes = catalog.admin().changes();
     changes.retain(|change| {
-        client.user().may_list(catalog.directory().whole_of(&change.table).unwrap_or(&change.table))
+        executor.user.may_list(catalog.directory().whole_of(&change.table).unwrap_or(&change.table))
     });
     Reply::Array(changes.iter().map(|change| Reply::Map(describe(change))).collect()).into()
 }

@@ -7,10 +7,10 @@ use mnemon_table::schema::Consistency;
 use mnemon_table::{Table, TableError};
 
 use crate::answer::Answer;
-use crate::client::Client;
 use crate::command::argument::arg;
 use crate::command::record;
 use crate::error_reply;
+use crate::executor::Executor;
 use crate::protocol::{Args, Reply};
 
 /// Number of recent conflicts that are listed.
@@ -18,8 +18,8 @@ const LISTED: usize = 100;
 
 /// `T.CONFLICTS table`: counts the writes that last-writer-wins conflict resolution has discarded on this
 /// node, and lists the most recent ones.
-pub(super) fn conflicts(client: &mut Client, args: Args<'_>) -> Answer {
-    let catalog = &client.host().catalog;
+pub(super) fn conflicts(executor: &mut Executor, args: Args<'_>) -> Answer {
+    let catalog = &executor.host.catalog;
     let table = match catalog.get(&String::from_utf8_lossy(arg(args, 1))) {
         Ok(table) => table,
         Err(refused) => return error_reply::from_table_error(&refused),

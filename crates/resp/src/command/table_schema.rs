@@ -13,14 +13,15 @@ use mnemon_table::schema::{
 use mnemon_table::{Bound, Catalog, CopyChange, LayoutChange, Table, TableError, is_protected};
 
 use crate::answer::Answer;
-use crate::client::Client;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
+use crate::command::named_table;
 use crate::command::plan::Context;
 use crate::command::replication::effective_durability;
 use crate::error_reply;
+use crate::executor::Executor;
 use crate::protocol::{Args, Reply};
 
-/// A schema change in progress. It does not borrow the client.
+/// A schema change in progress. It does not borrow the executor.
 pub(crate) type SchemaFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 /// Runs a catalog change and replies with `OK` or the error.
@@ -361,26 +362,26 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
 
 /// `T.LIST`: the names of the databases in use and of the tables on which the user has a right, including those
 /// with no replica on this node.
-pub(super) fn list(client: &mut Client, _: Args<'_>) -> Answer {
-    let catalog = &client.host().catalog;
+pub(super) fn list(executor: &mut Executor, _: Args<'_>) -> Answer {
+    let catalog = &executor.host.catalog;
     let mut names: Vec<String> = catalog.directory().tables().iter().map(|table| table.name()).collect();
     // Every node has a local table for each database, so a remote database may already be in `names`. Do not
     // list it twice.
     let elsewhere: Vec<String> =
         catalog.directory().remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);
-    names.retain(|name| !catalog.directory().is_partition(name) && client.user().may_list(name));
+    names.retain(|name| !catalog.directory().is_partition(name) && executor.user.may_list(name));
     Reply::Array(names.into_iter().map(Reply::bulk).collect()).into()
 }
 
 /// `T.INFO table`: its schema and sizes.
-pub(super) fn info(client: &mut Client, args: Args<'_>) -> Answer {
-    match client.table(arg(args, 1)) {
+pub(super) fn info(executor: &mut Executor, args: Args<'_>) -> Answer {
+    match named_table(&executor.context(), arg(args, 1)) {
         Ok(table) => {
-            let placement = client.host().catalog.directory().current_placement(&table.schema());
+            let placement = executor.host.catalog.directory().current_placement(&table.schema());
             let mut facts = describe(&table, &placement);
-            facts.extend(describe_copies(client.host().catalog.groups().holders(&table)));
-            let risk = client.host().catalog.directory().risk_of_mixed(&table.name());
+            facts.extend(describe_copies(executor.host.catalog.groups().holders(&table)));
+            let risk = executor.host.catalog.directory().risk_of_mixed(&table.name());
             facts.extend(risk.map(|risk| (Reply::StaticBulk("risk"), Reply::bulk(risk))));
             Reply::Map(facts).into()
         }

@@ -13,8 +13,9 @@ use super::measurement::Measurement;
 use super::sampler::Sampler;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::client::{Client, Execution};
+use crate::client::Client;
 use crate::command::{COMMANDS, Found, flag};
+use crate::executor::Execution;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::stats::ThreadStats;
@@ -103,13 +104,13 @@ impl CommandTimer {
         stats: &ThreadStats,
         bounds: &Bounds,
     ) -> Option<PendingTiming> {
-        let (place, _) = client.last_command();
+        let (place, _) = client.last;
         if let Execution::Done(answer) = execution {
-            stats.per_command.count(place, answer.is_error(), client.was_refused());
+            stats.per_command.count(place, answer.is_error(), client.refused);
             client.host().stats.errors.note(answer);
             // The first write of a batch stands in the slow log for all that share its sync.
             let is_write = || COMMANDS.get(place).is_some_and(|command| command.has(flag::WRITE));
-            if timing.is_none() && !(client.may_need_sync() && self.unsynced.is_empty() && is_write()) {
+            if timing.is_none() && !(client.executor.touched && self.unsynced.is_empty() && is_write()) {
                 return None;
             }
         }
@@ -125,12 +126,12 @@ impl CommandTimer {
         stats: &ThreadStats,
         bounds: &Bounds,
     ) -> Option<PendingTiming> {
-        let ((place, _), database) = (client.last_command(), client.planned_database());
+        let ((place, _), database) = (client.last, client.transaction.planned_database(&client.executor));
         let mut pending = None;
         match execution {
             Execution::Done(answer) => {
                 let measurement = self.measure(timing, (place, database), answer.is_error());
-                if client.may_need_sync() {
+                if client.executor.touched {
                     self.unsynced.push((measurement, slowlog::shorten(args)));
                 } else {
                     measurement.record(client, stats, bounds, args, || slowlog::shorten(args));
@@ -151,7 +152,7 @@ impl CommandTimer {
                 return None;
             }
         }
-        if let Some((timing, command)) = timing.zip(COMMANDS.get(place)).filter(|_| !client.was_refused()) {
+        if let Some((timing, command)) = timing.zip(COMMANDS.get(place)).filter(|_| !client.refused) {
             client.host().monitors.publish(client, command, args);
             subject::record_access(&client.host().catalog, (command, args), database, timing.sample_weight);
         }

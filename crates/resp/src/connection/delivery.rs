@@ -35,7 +35,8 @@ pub(super) enum EncodeResult {
 /// Appends a reply to the output buffer if it is quick to encode.
 #[inline]
 pub(super) fn put(answer: Answer, client: &Client, output: &mut Output, bounds: &Bounds) -> EncodeResult {
-    let hard = if client.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
+    let hard =
+        if client.subscriptions.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
     let hard = if output.awaits_write { bounds.output_after_write(hard) } else { hard };
     let (weight, is_long) = match &answer {
         Answer::Body(row) => (row.body().len(), row.body().len() >= LONG_COPY),
@@ -48,7 +49,7 @@ pub(super) fn put(answer: Answer, client: &Client, output: &mut Output, bounds: 
         Answer::Encoded(bytes) => (bytes.len(), bytes.len() >= LONG && output.len() > 0),
         Answer::Reply(Reply::Array(parts)) => (0, parts.len() >= LONG_ARRAY),
         answer if bounds.disconnect_on_outage && answer.is_outage() => {
-            client.client_handle().order(CloseReason::Outage);
+            client.handle.order(CloseReason::Outage);
             return EncodeResult::Disconnect;
         }
         _ => (0, false),

@@ -22,7 +22,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Some(written) => written.await,
             None => Ok(()),
         };
-        if self.client.take_touched() {
+        if std::mem::take(&mut self.client.executor.touched) {
             let mut took = Duration::ZERO;
             if let Some(synced) = self.host.catalog.unsynced() {
                 let (_suspension, began) = (self.stats().coalescing.suspension(), Instant::now());

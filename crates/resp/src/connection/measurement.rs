@@ -6,8 +6,9 @@ use mnemon_platform::waits::WaitTimes;
 use mnemon_table::diagnostics::TraceEvent;
 
 use crate::bounds::Bounds;
-use crate::client::{Client, tables_of};
+use crate::client::Client;
 use crate::command::{COMMANDS, Run, flag};
+use crate::executor::tables_of;
 use crate::protocol::{Args, ArgsBuf};
 use crate::stats::ThreadStats;
 use crate::{monitor, slowlog, subject};
@@ -55,7 +56,7 @@ impl Measurement {
         // Redis omits `EXEC`, but only `EXEC` can show the waits of its commands.
         let is_omitted = command.has(flag::SKIP_SLOWLOG) && self.waits == WaitTimes::default();
         if is_slow && bounds.slowlog_max_len > 0 && !is_omitted {
-            let handle = client.client_handle();
+            let handle = &client.handle;
             let entry = slowlog::Entry {
                 id: 0,
                 at_ms: host.now_ms(),
@@ -78,7 +79,7 @@ impl Measurement {
         tracer.record(TraceEvent {
             time_ms: client.host().now_ms(),
             took_us: self.took.as_micros() as u64,
-            client: client.client_handle().peer.clone(),
+            client: client.handle.peer.clone(),
             tables: tables.iter().map(|table| String::from_utf8_lossy(table).into_owned()).collect(),
             text: monitor::command_line(args.as_args()),
             is_script: matches!(command.run, Run::Script(_)),

@@ -17,8 +17,9 @@ use super::command_timer::PendingTiming;
 use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::answer::Answer;
-use crate::client::{CatchUpFuture, Client, Execution, PendingReply, Started, may_change_data};
+use crate::client::Client;
 use crate::command;
+use crate::executor::{CatchUpFuture, Execution, PendingReply, Started};
 use crate::failure::Failure;
 use crate::protocol::Progress;
 use crate::stats::ThreadStats;
@@ -53,7 +54,7 @@ impl AwaitedReplies {
     /// Makes the client wait for that sync, if it is needed.
     pub(super) fn touch_rows(&mut self, client: &mut Client) {
         if std::mem::take(&mut self.may_show_rows) {
-            client.touch_rows();
+            client.executor.touched = true;
         }
     }
 }
@@ -82,7 +83,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 Stop::Behind(caught_up) => {
-                    self.client.in_flight.send_stretch();
+                    self.client.pipeline.send_stretch();
                     let caught_up = self.wait_while_flushing(caught_up).await?;
                     let has_failed = caught_up.is_err();
                     self.client.caught_up(caught_up);
@@ -94,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Stop::NeedsReplies => break,
             }
         }
-        self.client.in_flight.send_stretch();
+        self.client.pipeline.send_stretch();
         Ok(())
     }
 
@@ -107,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         while (answers.len() as u64) < bounds.batch_commands {
             let unread = input.unread();
             if answers.len() as u64 >= looked_at && !unread.is_empty() {
-                looked_at = answers.len() as u64 + client.look_ahead_on_partitions(unread);
+                looked_at = answers.len() as u64 + client.executor.look_ahead_on_partitions(unread);
             }
             let consumed = match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => consumed,
@@ -124,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             let found = command::find_with_index(args.name());
             let timing = timer.begin(found, consumed);
-            output.awaits_write |= may_change_data(client, found);
+            output.awaits_write |= client.may_change_data(found);
             let Some(execution) = client.execute_pipelined(found, args) else {
                 timer.postpone(timing);
                 break;
@@ -142,8 +143,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             input.consume(consumed);
             answers.push_back(InFlightReply { answering, slow });
         }
-        // Clear the client's flag for in-flight commits, because their replies are already in `answers`.
-        client.take_proposed();
+        // Clear the flag for in-flight commits, because their replies are already in `answers`.
+        client.executor.proposed = false;
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
         stop
     }

@@ -32,7 +32,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         hint: usize,
     ) -> Poll<io::Result<Option<usize>>> {
         let arrived = self.poll_socket(context, hint)?;
-        if arrived.is_pending() && self.client.client_handle().is_close_requested() {
+        if arrived.is_pending() && self.client.handle.is_close_requested() {
             return Poll::Ready(Ok(None));
         }
         arrived.map(|count| Ok(Some(count)))
@@ -60,7 +60,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     #[inline]
     pub(super) fn admit_input(&mut self, count: usize) -> bool {
         let is_long = self.input.unread().len() >= LONG_REQUEST_BYTES;
-        let Some(Err(refusal)) = is_long.then(|| crate::memory::reserve(self.client.database(), count))
+        let Some(Err(refusal)) =
+            is_long.then(|| crate::memory::reserve(&self.client.executor.database, count))
         else {
             return true;
         };
@@ -73,10 +74,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// # Errors
     /// Returns an I/O error if the connection must close.
     pub(super) fn check_close_reason(&self) -> io::Result<()> {
-        let Some(order) = self.client.client_handle().ordered() else { return Ok(()) };
+        let Some(order) = self.client.handle.ordered() else { return Ok(()) };
         let (limit, kind) = match order {
             CloseReason::Kill => {
-                tracing::info!(client = %self.client.client_handle().peer, "disconnected a client because of CLIENT KILL or a change to its user");
+                tracing::info!(client = %self.client.handle.peer, "disconnected a client because of CLIENT KILL or a change to its user");
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             CloseReason::Outage => return Err(io::ErrorKind::ConnectionAborted.into()),
@@ -85,7 +86,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             CloseReason::Idle => (Limit::Idle, io::ErrorKind::TimedOut),
             CloseReason::Evict => (Limit::ClientMemory, io::ErrorKind::OutOfMemory),
         };
-        self.host.stats.limits.hit(limit, &self.client.client_handle().peer, self.host.heartbeat_ms());
+        self.host.stats.limits.hit(limit, &self.client.handle.peer, self.host.heartbeat_ms());
         Err(kind.into())
     }
 
@@ -95,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let count = room.filled().len();
         self.input.arrived(count);
         if count > 0 {
-            self.client.require_fresh_rows();
+            self.client.executor.freshness.clear();
         }
         self.record_buffer_size();
         ready!(polled)?;
@@ -108,12 +109,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// messages can stay queued cheaply, because subscribers share their bytes. Table events keep rows in
     /// memory, so they are encoded even if the output is full.
     pub(super) fn poll_pushes(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
-        if !self.client.has_pushes() && !self.client.client_handle().gets_invalidations.load(Relaxed) {
+        if !self.client.subscriptions.has_pushes() && !self.client.handle.gets_invalidations.load(Relaxed) {
             return Ok(false);
         }
         self.take_messages();
         for _ in 0..BATCH_PUSHES {
-            if self.output.len() > OUTPUT_HIGH && self.client.subscriptions() == 0 {
+            if self.output.len() > OUTPUT_HIGH && self.client.subscriptions.followed_count() == 0 {
                 return Ok(true);
             }
             let Poll::Ready(push) = self.client.poll_push(context) else { return Ok(false) };
@@ -131,7 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let hard = self.bounds.output_pubsub.hard;
         let most = if hard > 0 { hard.min(OUTPUT_HIGH) } else { OUTPUT_HIGH };
         let room = most.saturating_sub(self.output.len());
-        if self.client.client_handle().take_messages(BATCH_PUSHES, room, &mut self.messages) {
+        if self.client.handle.take_messages(BATCH_PUSHES, room, &mut self.messages) {
             let (version, buffer) = (self.client.version(), self.output.buffer());
             self.messages.drain(..).for_each(|message| write_message(&message, version, buffer));
             self.messages.shrink_to(RETAINED_CAPACITY);
@@ -185,7 +186,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn record_large_buffers(&mut self, held: usize) {
         let grown = held > std::mem::replace(&mut self.recorded_buffer_bytes, held);
-        self.host.client_memory.note(self.client.client_handle(), held);
+        self.host.client_memory.note(&self.client.handle, held);
         if grown && self.bounds.client_bytes().is_some_and(|max| self.host.client_memory.held() as u64 > max)
         {
             self.host.evict_clients();
@@ -198,7 +199,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !pending && !self.stalled {
             return;
         }
-        let client_handle = self.client.client_handle();
+        let client_handle = &self.client.handle;
         client_handle.pending.store(self.output.len(), Relaxed);
         if progress {
             client_handle.active_ms.store(self.host.heartbeat_ms(), Relaxed);

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::Connection;
 use super::command_timer::{CommandTimer, PendingTiming};
 use crate::answer::Answer;
-use crate::client::{PendingReply, Started};
 use crate::command::{COMMANDS, Command, Family, flag};
+use crate::executor::{PendingReply, Started};
 use crate::protocol::Reply;
 
 /// Time allowed for notifying a client that it is being disconnected.
@@ -55,7 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         slow: Option<PendingTiming>,
         is_last: bool,
     ) -> io::Result<Option<usize>> {
-        let may_abandon = is_last && COMMANDS.get(self.client.last_command().0).is_some_and(is_search);
+        let may_abandon = is_last && COMMANDS.get(self.client.last.0).is_some_and(is_search);
         let answer: Answer = self.wait(answering, may_abandon).await?;
         self.timer.end_later(slow, &self.client, &answer, self.stats(), &self.bounds);
         self.awaited.record(&answer);
@@ -91,7 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Poll::Ready(there) = at_once {
             return Ok(there);
         }
-        self.client.client_handle().blocked.store(true, Relaxed);
+        self.client.handle.blocked.store(true, Relaxed);
         let holds_replies = (1..HELD_BYTES_MAX).contains(&self.output.len());
         let mut hold = pin!(holds_replies.then(|| tokio::time::sleep(HOLD_REPLIES_FOR)));
         let mut abandoned = pin!(None);
@@ -120,7 +120,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         })
         .await;
-        self.client.client_handle().blocked.store(false, Relaxed);
+        self.client.handle.blocked.store(false, Relaxed);
         there
     }
 
@@ -130,7 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         &mut self,
         mut awaited: PendingReply,
     ) -> io::Result<Option<Answer>> {
-        let client_handle = self.client.client_handle().clone();
+        let client_handle = self.client.handle.clone();
         client_handle.blocked.store(true, Relaxed);
         let there = poll_fn(|context| {
             self.client.register_waker(context.waker());
@@ -168,7 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Waits for a pause to end while flushing earlier replies.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<()> {
         let host = self.host.clone();
-        self.client.client_handle().blocked.store(true, Relaxed);
+        self.client.handle.blocked.store(true, Relaxed);
         loop {
             // Register before checking, so that no change is missed.
             let changed = host.pause.changed();
@@ -188,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             })
             .await?;
         }
-        self.client.client_handle().blocked.store(false, Relaxed);
+        self.client.handle.blocked.store(false, Relaxed);
         Ok(())
     }
 

@@ -200,9 +200,9 @@ mod tests {
         let clients =
             [connect("ada", false), connect("ada", true), connect("bob", true), connect("eve", false)];
         host.reload_users(None, &specs(&["ada:new:r:db0", "bob:pw:rw:db0,db1"]));
-        let closed = clients.each_ref().map(|client| client.client_handle().ordered().is_some());
+        let closed = clients.each_ref().map(|client| client.handle.ordered().is_some());
         assert_eq!(closed, [false, true, false, true]);
-        let [ada, _, bob, eve] = clients.each_ref().map(Client::user);
+        let [ada, _, bob, eve] = clients.each_ref().map(|client| &client.executor.user);
         assert!(ada.may_read(b"db0") && !ada.may_write(b"db0"));
         assert!(bob.may_write(b"db1") && !eve.may_read(b"db0"));
         assert!(host.admits("ada", "new") && !host.admits("ada", "pw") && host.is_protected());

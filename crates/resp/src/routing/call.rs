@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::lost_replies::can_track;
 use super::{Caller, FirstAttempt, serve, wire};
 use crate::answer::Answer;
-use crate::client::BATCH;
 use crate::command::{Run, find};
+use crate::executor::transaction::BATCH;
 use crate::failure::is_cross_group;
 use crate::protocol::ArgsBuf;
 
@@ -56,7 +56,7 @@ impl CommandCall {
             .any(|args| find(args.as_args().name()).is_some_and(|command| command.run.has_steps()))
     }
 
-    /// The commands, if they form a [batch](crate::client::Batch).
+    /// The commands, if they form a [batch](crate::executor::transaction::Batch).
     pub(super) fn batch(&self) -> Option<&[ArgsBuf]> {
         self.commands.split_first().filter(|(first, _)| first.as_args().name() == BATCH).map(|(_, rest)| rest)
     }

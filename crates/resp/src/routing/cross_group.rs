@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 use super::{Caller, RoutedTransaction, Tokens, tables_to_reach, watched_key};
 use crate::answer::Answer;
-use crate::client::{PendingReply, ScriptContext};
 use crate::command::{Command, Context, Family, Run, Splitting, flag};
+use crate::executor::{PendingReply, ScriptContext};
 use crate::lanes::Footprint;
 use crate::protocol::{Args, Reply};
 use crate::script::fetching::{Interruption, WHOLE_TABLE};

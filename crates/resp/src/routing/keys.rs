@@ -6,10 +6,10 @@ use mnemon_table::{Catalog, Partitioned, slot};
 use smallvec::SmallVec;
 
 use crate::answer::Answer;
-use crate::client::{context, tables_of};
 use crate::command::argument::arg;
 use crate::command::entry::MovableKeys;
-use crate::command::{Command, Family, Plan, Run, Splitting, record, script, sort};
+use crate::command::{Command, Context, Family, Plan, Run, Splitting, record, script, sort};
+use crate::executor::tables_of;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 
@@ -85,7 +85,7 @@ pub(crate) fn syntax_error(
         return None;
     }
     match command.run {
-        Run::Data(plan) => match plan(&context(host, host.catalog.database(database)), args) {
+        Run::Data(plan) => match plan(&Context::new(host, host.catalog.database(database)), args) {
             Plan::Answered(answer) => Some(answer).filter(Answer::is_error),
             _ => None,
         },

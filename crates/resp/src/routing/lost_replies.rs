@@ -11,9 +11,9 @@ use mnemon_table::router::Rejected;
 use super::call::CommandCall;
 use super::outbox::FirstAttempt;
 use crate::answer::Answer;
-use crate::client::rebuild_reply;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run};
+use crate::executor::transaction::rebuild_reply;
 use crate::failure::Failure;
 use crate::protocol::ArgsBuf;
 

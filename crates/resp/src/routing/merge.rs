@@ -153,14 +153,14 @@ mod tests {
     use mnemon_table::router::{Destination, Rejected};
 
     use super::*;
-    use crate::client::Client;
+    use crate::executor::Executor;
     use crate::host::{Host, Settings};
     use crate::protocol::Version;
 
     /// The reply to `DEL a b`, whose keys are in different partitions.
     fn delete(answers: [&Answer; 2]) -> Answer {
         let host = Arc::new(Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default()));
-        let caller = Client::new(host, "a test").caller();
+        let caller = Executor::new(&host, 0, Version::Resp2).caller();
         let call = |key| {
             CommandCall::new(
                 caller.clone(),

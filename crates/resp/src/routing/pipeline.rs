@@ -21,9 +21,9 @@ use tokio::sync::oneshot;
 
 use super::outbox::{BATCHED_BYTES_MAX, CALLS_MAX};
 use super::{Caller, tables_to_reach, with_partition_name};
-use crate::client::{PendingReply, context};
 use crate::command::argument::arg;
-use crate::command::{Command, Family, Plan, Run, flag};
+use crate::command::{Command, Context, Family, Plan, Run, flag};
+use crate::executor::PendingReply;
 use crate::host::Host;
 use crate::lanes::Footprint;
 use crate::protocol::Args;
@@ -104,7 +104,7 @@ pub(crate) fn is_simple(
         return command.splitting.is_by_row()
             && table().is_ok_and(|table| table.schema().unique_indexes().next().is_none());
     }
-    let plan = plan(&context(host, catalog.database(database)), args);
+    let plan = plan(&Context::new(host, catalog.database(database)), args);
     let returns_values = || {
         RETURN_VALUES.contains(&command.name)
             || matches!(plan, Plan::One(_, Op::Put { over_bytes_only: true, .. }, _))

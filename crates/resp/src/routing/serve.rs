@@ -11,11 +11,12 @@ use super::cross_group::forwarding;
 use super::outbox::CALLS_MAX;
 use super::{delegation, lost_replies, queries, tables_to_reach, wire};
 use crate::answer::Answer;
-use crate::client::{Batch, Client, Started, TrackedCall};
 use crate::command::{Command, Run, START_IDS, find, flag};
+use crate::executor::transaction::{Batch, Transaction};
+use crate::executor::{Executor, Started, TrackedCall};
 use crate::failure::Failure;
 use crate::host::Host;
-use crate::protocol::Args;
+use crate::protocol::{Args, Version};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
@@ -73,8 +74,8 @@ impl Host {
 
     /// Returns each call's reply, or `None` if this node has no replica for it.
     async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, u32)]) -> Vec<Option<Answer>> {
-        // The calls arrived together, so they can share a client and its read barriers.
-        let mut client = Client::serving(self);
+        // The calls arrived together, so they can share an executor and its read barriers.
+        let mut executor = Executor::new(self, 0, Version::default());
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
         let mut admitted = Vec::new();
         for (index, (call, group)) in calls.iter().enumerate() {
@@ -93,7 +94,7 @@ impl Host {
             }
             let started = match start_batch(call, &table, tracked) {
                 Some(started) => started,
-                None => start(call, &table, &mut client, tracked).await,
+                None => start(call, &table, &mut executor, tracked).await,
             };
             match started {
                 Either::Left(answer) if !needs_sync(&table) => {
@@ -105,7 +106,7 @@ impl Host {
                 }
             }
         }
-        self.stats.count_routed(client.lookups());
+        self.stats.count_routed(&mut executor.lookups);
         for (index, answer) in join_all(pending).await {
             answers[index] = Some(answer);
         }
@@ -154,9 +155,9 @@ pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
     let started = match start_batch(call, &table, None) {
         Some(started) => started,
         None => {
-            let mut client = Client::serving(&call.caller.host);
-            let started = start(call, &table, &mut client, None).await;
-            call.caller.host.stats.count_routed(client.lookups());
+            let mut executor = Executor::new(&call.caller.host, 0, Version::default());
+            let started = start(call, &table, &mut executor, None).await;
+            call.caller.host.stats.count_routed(&mut executor.lookups);
             started
         }
     };
@@ -203,14 +204,15 @@ fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
 async fn start(
     call: &CommandCall,
     table: &Arc<Table>,
-    client: &mut Client,
+    executor: &mut Executor,
     tracked: Option<TrackedCall>,
 ) -> Started {
-    client.begin_call(
+    executor.begin_call(
         &call.caller,
         (call.to.is_partition() && table.is_database()).then(|| table.clone()),
         tracked,
     );
+    let mut transaction = Transaction::default();
     let done = |answer| Either::Left(std::future::ready(answer));
     for (index, args) in call.commands.iter().enumerate() {
         let args = args.as_args();
@@ -221,7 +223,7 @@ async fn start(
             return Either::Right(Box::pin(forwarding::serve(call, tracked)));
         }
         if args.name() == lost_replies::REBUILD {
-            return done(Box::pin(lost_replies::serve(call, table, client.database())).await);
+            return done(Box::pin(lost_replies::serve(call, table, &executor.database)).await);
         }
         if args.name() == queries::KEY_QUERY {
             return Either::Right(Box::pin(queries::serve(
@@ -232,15 +234,16 @@ async fn start(
         }
         let is_internal = args.name() == START_IDS.name.as_bytes();
         let command = || if is_internal { Some(&START_IDS) } else { find(args.name()) };
+        let database = transaction.planned_database(executor);
         if !call.to.is_partition()
-            && command().is_some_and(|command| !has_all_tables(call, client, command, args))
+            && command().is_some_and(|command| !has_all_tables(call, database, command, args))
         {
             return done(moved(call));
         }
         let started = if is_internal {
-            client.start_internal(&START_IDS, args).await
+            executor.start_internal(&START_IDS, args).await
         } else {
-            client.start(args).await
+            executor.start_with(|executor| transaction.serve(executor, args)).await
         };
         if index + 1 == call.commands.len() {
             return started;
@@ -259,9 +262,9 @@ fn moved(call: &CommandCall) -> Answer {
 }
 
 /// Whether all tables of a command are on this node, in the group of the call's destination.
-fn has_all_tables(call: &CommandCall, client: &Client, command: &Command, args: Args<'_>) -> bool {
+fn has_all_tables(call: &CommandCall, database: usize, command: &Command, args: Args<'_>) -> bool {
     let catalog = &call.caller.host.catalog;
-    tables_to_reach(command, args, client.planned_database()).iter().all(|table| {
+    tables_to_reach(command, args, database).iter().all(|table| {
         catalog.directory().remote_group(table).is_none()
             && catalog.directory().group_of(table) == catalog.directory().group_of(call.to.name())
     })

@@ -16,12 +16,12 @@ use super::{
     syntax_error, tables_to_reach, with_partition_name,
 };
 use crate::answer::Answer;
-use crate::client::{PendingReply, is_first_attempt};
 use crate::command::argument::arg;
 use crate::command::database::check_none_protected;
 use crate::command::key::walk;
 use crate::command::request::Request;
 use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
+use crate::executor::{PendingReply, is_first_attempt};
 use crate::protocol::{Args, ArgsBuf, Reply};
 
 const CROSS_SLOT: Answer = Answer::error(

@@ -19,8 +19,8 @@ use super::{
     with_partition_name, with_script_source,
 };
 use crate::answer::Answer;
-use crate::client::TrackedCall;
 use crate::command::{Command, Family, Splitting, search_of};
+use crate::executor::TrackedCall;
 use crate::failure::is_cross_group;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};

@@ -19,7 +19,7 @@ use super::pending_commit::PendingCommit;
 use super::run::{MAX_INLINE_RUN_TIME, Run, Tried};
 use super::workspace::{Messages, Workspace};
 use crate::answer::Answer;
-use crate::client::PendingReply;
+use crate::executor::PendingReply;
 use crate::host::Host;
 use crate::lanes::{Footprint, Lane, Lanes, Place, Queued};
 use crate::protocol::ArgsBuf;

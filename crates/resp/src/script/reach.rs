@@ -6,8 +6,8 @@ use mnemon_table::{Catalog, TableError, database_number};
 
 use super::fetching::WHOLE_TABLE;
 use crate::answer::Answer;
-use crate::client::{ScriptContext, tables_of};
 use crate::command::{Command, Run};
+use crate::executor::{ScriptContext, tables_of};
 use crate::protocol::Args;
 
 const OTHER_DATABASE: Answer = Answer::error(

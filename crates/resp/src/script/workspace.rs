@@ -19,13 +19,15 @@ use super::pending_commit::{PendingCommit, PlanRunner};
 use super::run::{MAX_RUN_TIME, refused, run_in};
 use super::{reach, reply, sequence};
 use crate::answer::Answer;
-use crate::client::{Client, ScriptContext, blocking_timeout, context};
 use crate::command::argument::arg;
+use crate::command::connection::pong;
 use crate::command::entry::fits;
 use crate::command::script::{ScriptCall, parse_script_call};
 use crate::command::stream::read::timeout_index;
+use crate::command::timeout::blocking_timeout;
 use crate::command::{Command, Context, Family, Plan, Run, find, flag};
 use crate::error_reply;
+use crate::executor::{Executor, ScriptContext};
 use crate::failure::unavailability;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
@@ -48,8 +50,8 @@ pub(crate) struct Workspace<'h> {
     host: &'h Arc<Host>,
     base: &'h ScriptContext<'h>,
     database: Cow<'h, Arc<Table>>,
-    /// Created for commands that need a client, and to check the permissions of restricted users.
-    client: Option<Box<Client>>,
+    /// Created for commands that need an executor, and to check the permissions of restricted users.
+    executor: Option<Box<Executor>>,
     commit: PendingCommit,
     /// The number of writes that `commit` had from other workspaces.
     earlier_writes: usize,
@@ -83,7 +85,7 @@ impl<'h> Workspace<'h> {
             host,
             base,
             database: Cow::Borrowed(&base.database),
-            client: None,
+            executor: None,
             messages: Vec::new(),
             version: base.version,
             bytes: 0,
@@ -100,20 +102,20 @@ impl<'h> Workspace<'h> {
         self.host
     }
 
-    fn client(&mut self) -> &mut Client {
+    fn executor(&mut self) -> &mut Executor {
         let (host, base) = (self.host, self.base);
-        self.client.get_or_insert_with(|| Box::new(Client::from_script_context(host, base)))
+        self.executor.get_or_insert_with(|| Box::new(Executor::from_script_context(host, base)))
     }
 
     /// The number of the selected database.
     pub(crate) fn selected(&self) -> usize {
-        self.client.as_ref().map_or(self.base.number, |client| client.planned_database())
+        self.executor.as_ref().map_or(self.base.number, |executor| executor.number)
     }
 
     /// Reselects a previously selected database.
     pub(crate) fn return_to(&mut self, number: usize) {
         if number != self.selected() {
-            self.client().select(number);
+            self.executor().select(number);
             self.follow_selection();
         }
     }
@@ -125,7 +127,7 @@ impl<'h> Workspace<'h> {
         } else if self.commit.is_across_groups() {
             Cow::Owned(self.host.catalog.directory().cross_group_database(self.selected()))
         } else {
-            Cow::Owned(self.client().database().clone())
+            Cow::Owned(self.executor().database.clone())
         };
         if self.may_lag() {
             self.commit.attempt.validate_every_read();
@@ -189,20 +191,22 @@ impl<'h> Workspace<'h> {
         })
     }
 
-    /// Runs a command that its client has already admitted and found to be a plan on the selected database.
+    /// Runs a command that its executor has already admitted and found to be a plan on the selected database.
     pub(crate) fn run_planned(&mut self, args: Args<'_>) -> Answer {
         let Some(Run::Data(plan)) = find(args.name()).map(|command| &command.run) else { return NOT_ALLOWED };
         self.bytes += args.extent();
         self.stored_reply_bytes = STORED_ELEMENT_BYTES;
-        let plan = plan(&context(self.host, &self.database), args);
+        let plan = plan(&Context::new(self.host, &self.database), args);
         self.plan_runner().run_plan(plan, args)
     }
 
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn run_allowed(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
         let answer = self.dispatch(command, args);
-        let context =
-            Context { is_cross_group: self.commit.is_across_groups(), ..context(self.host, &self.database) };
+        let context = Context {
+            is_cross_group: self.commit.is_across_groups(),
+            ..Context::new(self.host, &self.database)
+        };
         if let Some(cause) = unavailability(&answer, command, args, &context) {
             if self.commit.is_across_groups() {
                 return self.commit.interrupt(cause);
@@ -249,13 +253,15 @@ impl<'h> Workspace<'h> {
                 refusal
             }
             Run::Data(plan) => {
-                let plan = plan(&context(self.host, &self.database), args);
+                let plan = plan(&Context::new(self.host, &self.database), args);
                 self.plan_runner().run_plan(plan, args)
             }
-            Run::Client(run)
-                if matches!(command.name, "ping" | "echo" | "select" | "info" | "command" | "pubsub") =>
+            Run::Client(_) if command.name == "ping" => pong(args),
+            Run::Executor(run)
+                if !self.is_script
+                    || matches!(command.name, "echo" | "select" | "info" | "command" | "pubsub") =>
             {
-                let answer = run(self.client(), args);
+                let answer = run(self.executor(), args);
                 if command.name == "select" {
                     self.follow_selection();
                 }
@@ -272,10 +278,9 @@ impl<'h> Workspace<'h> {
             Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut") => {
                 run(self.host, args)
             }
-            Run::Client(run) if !self.is_script => run(self.client(), args),
             // This is `WAIT`, which does not block inside a transaction.
             Run::Schema(change) if !self.is_script => {
-                change(&context(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
+                change(&Context::new(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
             }
             Run::Stepwise(run) => run(self, args),
             _ => NOT_ALLOWED,
@@ -293,7 +298,7 @@ impl<'h> Workspace<'h> {
         args: Args<'a>,
     ) -> Answer {
         let caller = self.caller();
-        let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
+        let context = Context { is_cross_group: true, ..Context::new(self.host, &self.database) };
         let delegated = self.commit.delegate_if_large(&caller, &context, command, args);
         let plan = match (delegated, plan(&context, args)) {
             (Delegation::ByKey, _) => None,
@@ -415,7 +420,12 @@ impl<'h> Workspace<'h> {
         {
             return Some(refusal);
         }
-        if self.base.user.may_do_everything() { None } else { self.client().forbidden(command, args) }
+        let selected = self.selected();
+        if self.base.user.may_do_everything() {
+            None
+        } else {
+            self.executor().forbidden(command, args, selected)
+        }
     }
 
     /// Commits if all rows that were read are unchanged and the checks in `further` pass. `reply` returns the

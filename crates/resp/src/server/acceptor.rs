@@ -13,15 +13,15 @@ use mnemon_otp::{
 };
 use mnemon_platform::net::{BoundListener, DetachedStream, TcpListener, TcpStream};
 use parking_lot::Mutex;
-use socket2::{SockRef, TcpKeepalive};
 
 use crate::bounds::Bounds;
-use crate::client::Mode;
 use crate::connection::Connection;
+use crate::executor::Mode;
 use crate::host::Host;
 use crate::limit::Limit;
 use crate::server::connection_slot::ConnectionSlot;
 use crate::server::tree::{CLIENTS, Plan};
+use socket2::{SockRef, TcpKeepalive};
 
 /// Number of unanswered keepalive probes after which a peer is considered dead.
 const KEEPALIVE_PROBES: u32 = 3;

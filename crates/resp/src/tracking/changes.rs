@@ -9,7 +9,7 @@ use mnemon_table::{DATABASES, Detail, Event, Subscription};
 use tokio::time::{sleep, timeout};
 
 use super::State;
-use crate::client::Client;
+use crate::executor::Executor;
 use crate::host::Host;
 use crate::protocol::{ArgsBuf, Version};
 
@@ -108,9 +108,11 @@ impl Follower<'_> {
 
     /// Whether every partition answers a consistent read in time.
     async fn is_readable(&self) -> bool {
-        let mut client = Client::forwarded(self.host, self.database, Version::Resp2);
+        let mut executor = Executor::new(self.host, self.database, Version::Resp2);
         let request = ArgsBuf::from_iter(["DBSIZE"]);
-        timeout(CHECK_INTERVAL, client.answer(request.as_args())).await.is_ok_and(|answer| !answer.is_error())
+        timeout(CHECK_INTERVAL, executor.answer(request.as_args()))
+            .await
+            .is_ok_and(|answer| !answer.is_error())
     }
 
     fn invalidate_all(&self) {

@@ -98,7 +98,7 @@ pub(super) fn kill(client: &mut Client, args: Args<'_>) -> Answer {
             continue;
         } else {
             // The client is killing itself. Close its connection only after the reply to this command.
-            client.close();
+            client.closing = true;
         }
         killed += 1;
     }

@@ -112,7 +112,7 @@ fn line(client: &ClientHandle, now_ms: u64, text: &mut String) {
 pub(super) fn info(client: &Client) -> Answer {
     client.show();
     let mut text = String::new();
-    line(client.client_handle(), client.host().monotonic_ms(), &mut text);
+    line(&client.handle, client.host().monotonic_ms(), &mut text);
     Reply::text(text).into()
 }
 

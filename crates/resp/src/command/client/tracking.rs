@@ -28,7 +28,7 @@ pub(super) fn tracking(client: &mut Client, args: Args<'_>) -> Result<(), Answer
         (Mode::Broadcast, _) | (_, true) => {}
         _ => return Err(Answer::error("ERR PREFIX option requires BCAST mode to be enabled")),
     }
-    if let Some(current) = client.tracking() {
+    if let Some(current) = &client.tracking {
         if current.options.mode != options.mode {
             return Err(Answer::error("ERR turn tracking off before changing its mode"));
         }
@@ -69,7 +69,7 @@ fn parse_options(host: &Host, args: Args<'_>) -> Result<(Options, Vec<Mode>), An
 
 /// `CLIENT CACHING yes|no`
 pub(super) fn caching(client: &mut Client, choice: &[u8]) -> Answer {
-    let Some(tracking) = client.tracking() else {
+    let Some(tracking) = &mut client.tracking else {
         return Answer::error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
              mode enabled",
@@ -87,13 +87,15 @@ pub(super) fn caching(client: &mut Client, choice: &[u8]) -> Answer {
 
 /// `CLIENT GETREDIR`: -1 without tracking, and 0 without a redirection.
 pub(super) fn redirection(client: &mut Client) -> Reply {
-    Reply::Int(client.tracking().map_or(-1, |tracking| tracking.options.redirect.map_or(0, u64::cast_signed)))
+    Reply::Int(
+        client.tracking.as_ref().map_or(-1, |tracking| tracking.options.redirect.map_or(0, u64::cast_signed)),
+    )
 }
 
 /// `CLIENT TRACKINGINFO`
 pub(super) fn info(client: &mut Client) -> Answer {
     let (host, mut flags, mut prefixes) = (client.host().clone(), vec!["off"], Vec::new());
-    if let Some(tracking) = client.tracking() {
+    if let Some(tracking) = &client.tracking {
         let Options { mode, redirect, no_loop, .. } = tracking.options;
         let states = [
             ("on", true),

@@ -13,9 +13,9 @@ use mnemon_table::router::{Address, Outcome};
 
 use super::{Blamed, Executed, Replies};
 use crate::answer::Answer;
-use crate::client::TrackedCall;
 use crate::command::script::unknown_script;
 use crate::command::{Command, find};
+use crate::executor::TrackedCall;
 use crate::failure::Failure;
 use crate::lanes::Footprint;
 use crate::operator::decoded;

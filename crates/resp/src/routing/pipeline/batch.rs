@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::answer::Answer;
-use crate::client::{BATCH, Client};
 use crate::command::{Command, Family, find};
+use crate::executor::Executor;
+use crate::executor::transaction::BATCH;
 use crate::failure::Failure;
 use crate::protocol::{Args, ArgsBuf};
 use crate::routing::call::CommandCall;
@@ -135,14 +136,14 @@ fn commands_of(call: &CommandCall) -> impl Iterator<Item = (&'static Command, Ar
 async fn run_sequence(call: &CommandCall) -> Answer {
     let sequence = sequence::pack(&Vec::from_iter(commands_of(call)));
     let evalsha = find(sequence.as_args().name()).expect("a sequence is an `EVALSHA`");
-    Client::run_detached(&call.caller, evalsha, sequence.as_args()).await
+    Executor::run_detached(&call.caller, evalsha, sequence.as_args()).await
 }
 
 async fn run_in_turn(call: &CommandCall, replies: Vec<oneshot::Sender<Answer>>) {
     for ((command, args), reply) in Vec::from_iter(commands_of(call)).into_iter().zip(replies) {
         let route = |args: Args<'_>| Routed::new(call.caller.clone(), command, args).run();
         let answer = match command.family {
-            Family::Scripting => Client::run_detached(&call.caller, command, args).await,
+            Family::Scripting => Executor::run_detached(&call.caller, command, args).await,
             Family::Table => route(with_partition_name(args, call.to.table(), args.skip(2)).as_args()).await,
             _ => route(args).await,
         };

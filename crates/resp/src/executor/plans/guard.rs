@@ -1,0 +1,184 @@
+//! Commands that read rows and then decide what to write. On a replicated database, their retries share commits (see
+//! [`batch`](crate::script::batch)).
+
+use std::sync::Arc;
+
+use mnemon_store::{Applied, CommitResult, TableOp};
+use mnemon_table::{Attempt, Catalog, Committing, Rejection, Retried, Stop, Table, TableError, Turn, retry};
+
+use crate::answer::Answer;
+use crate::command::{Command, Decide, DecideAcross, Decision, FinishMany, TableKey, find, flag};
+use crate::executor::batching::Batchable;
+use crate::executor::{Execution, Executor, TrackedCall};
+use crate::protocol::{Args, ArgsBuf};
+use crate::routing::run_across_groups;
+use crate::script::run::Work;
+
+/// A guarded command as the work of a batch.
+const PLANNED: Work = Work::Steps(|workspace, args| workspace.run_planned(args));
+
+/// The function that turns the rows a command has read into its writes or its reply.
+#[derive(Clone, Copy)]
+pub(crate) enum Decider {
+    /// For keys in the selected database.
+    Here(Decide),
+    /// For keys in several databases.
+    Across(DecideAcross),
+}
+
+impl Decider {
+    /// Reads the rows and adds the command's operations to the attempt. Returns `Err` with the reply if there are none.
+    ///
+    /// # Errors
+    /// The error of a row that cannot be read.
+    pub(crate) fn decide<'a>(
+        self,
+        attempt: &mut Attempt<'a>,
+        (catalog, home): (&Catalog, &Table),
+        places: &[TableKey<'a>],
+        args: Args<'a>,
+    ) -> Result<Result<FinishMany, Answer>, TableError> {
+        let rows = places.iter().map(|(table, key)| attempt.row(catalog, table, key));
+        let rows = &rows.collect::<Result<Vec<_>, _>>()?;
+        let decision = match self {
+            Self::Here(decide) => decide(home, args, rows),
+            Self::Across(decide) => decide(places, args, rows),
+        };
+        Ok(match decision {
+            Decision::Answered(answer) => Err(answer),
+            Decision::Commit(ops, finish) => {
+                attempt.defer(ops.into_iter().map(|op| TableOp { table: home.id(), op }));
+                Ok(finish)
+            }
+            Decision::CommitAcross(ops, finish) => {
+                attempt.defer(ops);
+                Ok(finish)
+            }
+        })
+    }
+}
+
+/// Pairs each key with its database.
+pub(crate) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey<'k>> {
+    keys.into_iter().map(|key| (home.clone(), key.into())).collect()
+}
+
+/// Runs a command once. Returns its commit, or `Err` with the reply if it has nothing to commit.
+fn attempt<'a>(
+    turn: Turn,
+    (catalog, home, tracked): (&Catalog, &Table, Option<TrackedCall>),
+    (decider, places): (Decider, &[TableKey<'a>]),
+    args: Args<'a>,
+) -> Result<(Committing, FinishMany), Answer> {
+    let mut attempt = Attempt::new(turn);
+    let finish = decider
+        .decide(&mut attempt, (catalog, home), places, args)
+        .map_err(|cause| Answer::refused(&cause))??;
+    Ok((attempt.commit(catalog, Vec::from_iter(tracked.map(TrackedCall::check))).applied(), finish))
+}
+
+/// The reply for a completed attempt.
+///
+/// # Errors
+/// A conflict.
+fn settle(
+    home: &Table,
+    args: Args<'_>,
+    committed: Result<Applied, Rejection>,
+    finish: FinishMany,
+) -> Result<Answer, Rejection> {
+    match committed {
+        Ok(applied) => Ok(finish(home, args, &mut applied.outcomes.into_iter())),
+        Err(rejection) => Ok(Answer::refused(&rejection.unless_conflict()?)),
+    }
+}
+
+impl Executor {
+    /// Runs a guarded plan outside of a transaction.
+    pub(crate) fn run_guarded(
+        &mut self,
+        places: &[TableKey<'_>],
+        decider: Decider,
+        args: Args<'_>,
+    ) -> Execution {
+        let may_write = |command: &Command| matches!(decider, Decider::Here(_)) && command.has(flag::WRITE);
+        let mut batchable = Batchable::of(self, args, may_write);
+        if let Some(batchable) = batchable.take_if(|batchable| batchable.has_batch(self)) {
+            return Execution::Later(batchable.run_here(self, PLANNED));
+        }
+        let (catalog, home, tracked) = (&self.host.catalog, &self.database, self.tracked());
+        let (first, finish) =
+            match attempt(Turn::default(), (catalog, home, tracked), (decider, places), args) {
+                Err(answer) => return Execution::Done(answer),
+                Ok((CommitResult::Ready(Err(rejection)), _))
+                    if matches!(rejection.stop(), Stop::Failed(TableError::CrossGroup(_)))
+                        && self.may_cross_groups()
+                        && let Some(command) = find(args.name()) =>
+                {
+                    return Execution::Later(run_across_groups(self.caller(), command, args));
+                }
+                Ok((CommitResult::Ready(committed), finish)) => match settle(home, args, committed, finish) {
+                    Ok(answer) => return Execution::Done(answer),
+                    Err(conflict) => (CommitResult::Ready(Err(conflict)), finish),
+                },
+                Ok(in_flight) => in_flight,
+            };
+        let (catalog, home, args) = (catalog.clone(), home.clone(), args.to_buf());
+        if let Some(batchable) = batchable {
+            let batched = batchable.run_here(self, PLANNED);
+            return Execution::Later(Box::pin(async move {
+                match settle(&home, args.as_args(), first.await, finish).ok() {
+                    Some(answer) => answer,
+                    None => batched.await,
+                }
+            }));
+        }
+        let places = places.iter().map(|(table, key)| (table.clone(), key.to_vec().into())).collect();
+        Execution::Later(Box::pin(async move {
+            let guarded = Guarded {
+                catalog: &catalog,
+                home,
+                tracked,
+                decider,
+                places,
+                args,
+                first: Some((first, finish)),
+            };
+            retry(&catalog, Turn::default(), guarded).await.unwrap_or_else(|cause| Answer::refused(&cause))
+        }))
+    }
+}
+
+/// A command that has not completed at once.
+struct Guarded<'c> {
+    catalog: &'c Catalog,
+    home: Arc<Table>,
+    tracked: Option<TrackedCall>,
+    decider: Decider,
+    places: Vec<TableKey<'static>>,
+    args: ArgsBuf,
+    first: Option<(Committing, FinishMany)>,
+}
+
+impl Retried for Guarded<'_> {
+    type Output = Answer;
+
+    async fn attempt(&mut self, turn: Turn) -> Result<Answer, Rejection> {
+        let first = self.first.take().map(Ok);
+        let again = || {
+            attempt(
+                turn,
+                (self.catalog, &self.home, self.tracked),
+                (self.decider, &self.places),
+                self.args.as_args(),
+            )
+        };
+        match first.unwrap_or_else(again) {
+            Ok((committing, finish)) => {
+                let committed = committing.await;
+                settle(&self.home, self.args.as_args(), committed, finish)
+            }
+            Err(answer) => Ok(answer),
+        }
+    }
+}
