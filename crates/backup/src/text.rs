@@ -166,7 +166,6 @@ pub async fn import_reporting(
     input: impl BufRead,
 ) -> Result<ImportReport, BackupError> {
     let is_database = table.is_database();
-    let epoch = table.schema_epoch();
     let schema = schema_of(table);
     let mut lines = records(options, &schema, is_database, input)?;
     let (mut batch, mut bytes) = (Vec::<TextRecord>::new(), 0);
@@ -181,8 +180,7 @@ pub async fn import_reporting(
         bytes += found.as_ref().map_or(0, |found| found.record.as_bytes().len());
         batch.extend(found);
         if batch.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES || end.is_some() && !batch.is_empty() {
-            let epoch = if table.is_remote() && !is_database { remote_epoch(table, &schema)? } else { epoch };
-            report.replaced += write(catalog, table, epoch, &batch).await?;
+            report.replaced += write_unless_transformed(catalog, table, &schema, &batch).await?;
             report.records += batch.len() as u64;
             batch.clear();
             bytes = 0;
@@ -195,15 +193,24 @@ pub async fn import_reporting(
     }
 }
 
-/// The current schema epoch of a remote table, if it still has the attributes of `schema`. Its handle begins a new
-/// epoch whenever it learns of any schema change, even of an index that was added before the import.
-fn remote_epoch(table: &Table, schema: &Schema) -> Result<u64, TableError> {
-    let epoch = table.schema_epoch();
-    if table.schema().has_records_of(schema) {
-        Ok(epoch)
-    } else {
-        Err(TableError::Transforming(table.name()))
-    }
+/// Writes a batch that was parsed for `schema`. Repeats it if a move or another change of the table has rejected it.
+async fn write_unless_transformed(
+    catalog: &Catalog,
+    table: &Table,
+    schema: &Schema,
+    batch: &[TextRecord],
+) -> Result<u64, BackupError> {
+    let attempt = || async {
+        let epoch = table.schema_epoch();
+        if !table.is_database() && !table.schema().has_fields_of(schema) {
+            return Ok(Err(TableError::Transforming(table.name()).into()));
+        }
+        match write(catalog, table, epoch, batch).await {
+            Err(BackupError::Table(cause)) => Err(cause),
+            result => Ok(result),
+        }
+    };
+    table.with_current_schema(attempt).await?
 }
 
 /// Writes a batch. Returns the number of records that were replaced.

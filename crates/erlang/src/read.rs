@@ -63,11 +63,13 @@ impl Read {
     /// Runs the read. If `is_dirty` is set, reads the local copy without checking that it is up to date.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
         match self {
-            Self::Key(key) if is_dirty => table.local()?.dirty_lookup(key),
+            Self::Key(key) if is_dirty => dirty_lookup(table, key),
             Self::Key(key) => table.lookup(key).await,
             Self::Keys(keys) => Box::pin(lookup_all(table, keys, is_dirty)).await,
             Self::Page(page) => Box::pin(page.run(table)).await,
-            Self::Index { attribute, value } if is_dirty => table.local()?.dirty_index_read(attribute, value),
+            Self::Index { attribute, value } if is_dirty => {
+                table.with_current_replica(|| table.local()?.dirty_index_read(attribute, value))
+            }
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
             Self::Search(search) => search.run(table, is_dirty).await,
         }
@@ -103,9 +105,12 @@ impl Read {
     }
 }
 
+fn dirty_lookup(table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
+    table.with_current_replica(|| table.local()?.dirty_lookup(key))
+}
+
 async fn lookup_all(table: &Table, keys: &[Term], is_dirty: bool) -> Result<Vec<Object>, TableError> {
-    let lookup =
-        async |key| if is_dirty { table.local()?.dirty_lookup(key) } else { table.lookup(key).await };
+    let lookup = async |key| if is_dirty { dirty_lookup(table, key) } else { table.lookup(key).await };
     let mut objects = Vec::new();
     for keys in keys.chunks(CONCURRENT_LOOKUPS) {
         objects.extend(try_join_all(Vec::from_iter(keys.iter().map(lookup))).await?.into_iter().flatten());

@@ -235,7 +235,7 @@ async fn select(table: &Arc<Table>, access: Access<'_>, mut query: Query) -> Res
         query = query.sorted_by(&table.schema(), Sort { keys: vec![key], after: Vec::new() })?;
     }
     match access {
-        Access::Dirty => table.local()?.dirty_select(&query),
+        Access::Dirty => table.with_current_replica(|| table.local()?.dirty_select(&query)),
         Access::Consistent => table.select(&query).await,
         Access::Transaction(transaction) => transaction.select(table, &query).await,
     }

@@ -189,12 +189,12 @@ impl<'s> Search<'s> {
     }
 
     pub(crate) fn run_dirty(&self, table: &mnemon_table::Table) -> Result<Vec<Object>, Error> {
-        let found = match self {
+        let found = table.with_current_replica(|| match self {
             Self::Range(range) => table.local()?.dirty_range(range),
             Self::Index(attribute, value) => table.local()?.dirty_index_read(attribute, value),
             Self::Match(pattern) => table.local()?.dirty_match_object(pattern),
             Self::Select(query) | Self::SelectAndMatch(query, _) => table.local()?.dirty_select(query),
-        };
+        });
         found.map(|found| self.matching(found))
     }
 

@@ -133,8 +133,7 @@ impl Store {
         let mut context = self.context(commit.time_ms);
         context.report_all = commit.with_before;
         context.large = large;
-        let logged = match pending_entry.map(|pending_entry| pending_entry.note(context.version)).transpose()
-        {
+        let logged = match pending_entry.map(|entry| entry.note(context.version)).transpose() {
             Ok(logged) => logged.flatten(),
             Err(error) => {
                 if commit.with_before {
@@ -145,6 +144,7 @@ impl Store {
                 return Err(error);
             }
         };
+        locations.copies.iter().for_each(|copy| copy.record_filling(context.version));
         let mut cleared = Vec::new();
         let mut changes = Vec::new();
         let mut outcomes = SmallVec::new();

@@ -17,6 +17,7 @@ use crate::durability::{AtomicDurability, Durability};
 use crate::error::StoreError;
 use crate::event::{Reporting, TableId};
 use crate::eviction::{Bounds, Policy};
+use crate::filling::Filling;
 use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
@@ -88,6 +89,7 @@ pub struct TableReplica {
     pub(crate) schema_version: AtomicU64,
     /// The clock at which a schema change created the replica, or 0 if it was loaded.
     pub(crate) created_at_clock: AtomicU64,
+    pub(crate) filling: Filling,
     /// Whether the replica is loading, damaged or write-locked.
     pub(crate) gate: Gate,
     /// The row count, maintained only for tables with size limits. Other tables sum their shards on demand.
@@ -153,6 +155,7 @@ impl TableReplica {
             reporting: AtomicU8::new(Reporting::Off as u8),
             schema_version: AtomicU64::new(0),
             created_at_clock: AtomicU64::new(0),
+            filling: Filling::default(),
             gate: Gate::new(counters.closed.clone()),
             entries: AtomicI64::new(0),
             bytes: AtomicI64::new(0),

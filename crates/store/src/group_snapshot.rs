@@ -160,6 +160,7 @@ impl Store {
             copy.definition.store(table.definition.into());
             copy.schema_version.store(table.schema_version, Ordering::SeqCst);
             copy.last_logged.store(checkpoint.map_or(0, |of| of.clock()), Ordering::SeqCst);
+            drop(copy.take_filling());
             copy.swaps.reset(swap_clocks.get(position).copied().unwrap_or(0));
             let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();

@@ -57,6 +57,7 @@ mod error;
 pub mod event;
 mod eviction;
 mod expiry;
+mod filling;
 mod freeing;
 mod gate;
 pub mod group;

@@ -413,13 +413,11 @@ impl Store {
 
     pub(crate) fn install(&self, change: &SchemaChange) -> Result<(), StoreError> {
         match change {
-            SchemaChange::Create { table, spec } => {
-                let copy = self.create(*table, spec.clone())?;
+            SchemaChange::Create { table, spec } | SchemaChange::CreateDiscOnly { table, spec } => {
+                let disc_only = spec.disc_only || matches!(change, SchemaChange::CreateDiscOnly { .. });
+                let copy = self.create(*table, TableOptions { disc_only, ..spec.clone() })?;
                 copy.created_at_clock.store(self.clock(), Ordering::SeqCst);
                 Ok(())
-            }
-            SchemaChange::CreateDiscOnly { table, spec } => {
-                self.create(*table, TableOptions { disc_only: true, ..spec.clone() }).map(drop)
             }
             SchemaChange::Drop { table } => self.drop_copy(*table),
             SchemaChange::AddIndex { table, index } => self.add_index(&*self.copy(*table)?, index),

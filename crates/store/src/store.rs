@@ -441,7 +441,8 @@ impl Store {
     pub fn set_schema_version(&self, copy: &TableReplica, version: u64, sealed: bool) {
         // Lock before setting the version. Otherwise another writer could read the new version, find the
         // table unlocked, and later pass the check that is meant for the lock's owner.
-        if sealed {
+        if sealed && !copy.is_write_locked() {
+            copy.begin_filling();
             copy.seal(true);
         }
         copy.schema_version.store(version, Ordering::SeqCst);

@@ -353,6 +353,18 @@ impl TableError {
         }
     }
 
+    /// Converts the error of a scan that has already returned records. It cannot follow rows that have moved.
+    pub(crate) fn during_scan(self) -> Self {
+        match self {
+            Self::Transforming(_) => Self::moved_since_snapshot(),
+            other => other,
+        }
+    }
+
+    pub(crate) fn moved_since_snapshot() -> Self {
+        StoreError::SnapshotExpired("the table was moved after the snapshot was opened").into()
+    }
+
     /// The error for a record whose key or index entry is too long for a disk-only table.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
         let cause = format!(

@@ -89,12 +89,14 @@ impl TableVersion {
     /// `Unsupported` if the write needs agreement between replicas; the errors of `local`.
     #[inline]
     pub fn local_without_quorum(&self) -> Result<&LocalTable, TableError> {
-        if !self.answers_at_once() {
-            let cause = "`dirty_` writes cannot wait for a quorum, which a replicated table requires; use the async method \
-                         without the `dirty_` prefix";
-            return Err(TableError::Unsupported { table: self.name(), cause });
-        }
-        self.local()
+        if self.answers_at_once() { self.local() } else { Err(self.needs_quorum_error()) }
+    }
+
+    #[cold]
+    pub(crate) fn needs_quorum_error(&self) -> TableError {
+        let cause = "`dirty_` writes cannot wait for a quorum, which a replicated table requires; use the async method \
+                     without the `dirty_` prefix";
+        TableError::Unsupported { table: self.name(), cause }
     }
 }
 

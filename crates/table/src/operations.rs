@@ -195,7 +195,7 @@ impl TableVersion {
         mut step: impl FnMut(A, &Object) -> A,
     ) -> Result<A, TableError> {
         if let Some(of) = self.partitions().filter(|_| self.kind() == Kind::OrderedSet) {
-            return self.fold_in_order(of, start, step).await;
+            return self.fold_in_order(of, start, step).await.map_err(TableError::during_scan);
         }
         let Some((rows, snapshot)) = pinned_rows(self).await? else {
             let (mut scan, mut sum) = (RecordScan::new(self.owner()), start);

@@ -18,21 +18,20 @@ use crate::query::Query;
 use crate::router::Destination;
 use crate::router::remote::{Read, Request};
 use crate::router::row_stream::{RowStream, SNAPSHOT_TTL_MS};
+use crate::schema::Schema;
 use crate::table::Table;
 use crate::transaction::Transaction;
 use crate::{cancellation, selection};
 
 /// The number of partitions that are opened together.
 const OPEN_PARTITIONS: usize = 16;
-/// How often a scan tries to begin while the table's layout changes.
-const OPEN_ATTEMPTS: usize = 3;
 
 /// A scan that reads a snapshot of each partition in turn.
 pub struct RecordScan {
     table: Arc<Table>,
     query: Query,
-    /// The table's shape when the scan was opened.
-    shape: u32,
+    /// The table's schema when the scan was opened.
+    schema: Arc<Schema>,
     source: Option<Source>,
 }
 
@@ -62,7 +61,7 @@ impl RecordScan {
     /// A scan of the records that satisfy the condition of a query. Its limit and order are ignored.
     #[must_use]
     pub fn matching(table: Arc<Table>, query: Query) -> Self {
-        Self { shape: table.shape(), table, query, source: None }
+        Self { schema: Arc::clone(&table.schema()), table, query, source: None }
     }
 
     /// Like [`matching`](Self::matching), on the state that a transaction sees. Returns `None` unless that is a
@@ -82,14 +81,9 @@ impl RecordScan {
 
     /// Opens the first snapshots, unless that has happened.
     pub(crate) async fn open(&mut self) -> Result<(), TableError> {
-        for attempt in 1..=OPEN_ATTEMPTS {
-            if self.source.is_some() {
-                break;
-            }
-            match self.open_source().await {
-                Err(TableError::Transforming(_)) if attempt < OPEN_ATTEMPTS => {}
-                opened => (self.source, self.shape) = (Some(opened?), self.table.shape()),
-            }
+        if self.source.is_none() {
+            self.source = Some(self.table.with_current_schema(|| self.open_source()).await?);
+            self.schema = Arc::clone(&self.table.schema());
         }
         Ok(())
     }
@@ -109,7 +103,8 @@ impl RecordScan {
     /// The next records, which may be none, or `None` at the end. Do not call this again after an error.
     ///
     /// # Errors
-    /// `NoTable`, `NoQuorum`; `SnapshotExpired` or `Transforming` if the table moves or changes its attributes.
+    /// `NoTable`, `NoQuorum`; `SnapshotExpired` if a move has removed the rows; `Transforming` if the table changes its
+    /// attributes.
     pub fn next_page(&mut self) -> Boxed<'_, Option<Vec<Object>>> {
         Box::pin(async {
             tokio::task::coop::consume_budget().await;
@@ -118,17 +113,19 @@ impl RecordScan {
             let table = &self.table;
             let (page, is_exact) = match &mut self.source {
                 Some(Source::Replica(local, snapshot, rows)) => {
-                    (rows.next_page(local, snapshot)?.map(records), true)
+                    (rows.next_page(local, snapshot).map(|page| page.map(records)), true)
                 }
-                Some(Source::Transaction(transaction, rows)) => (
-                    transaction.read_snapshot(table, |local, at| rows.next_page(local, at))?.map(records),
-                    true,
-                ),
-                Some(Source::Streams(streams)) => (streams.next_page(table).await?, false),
-                None => (None, true),
+                Some(Source::Transaction(transaction, rows)) => {
+                    let page = transaction.read_snapshot(table, |local, at| rows.next_page(local, at))?;
+                    (Ok(page.map(records)), true)
+                }
+                Some(Source::Streams(streams)) => (streams.next_page(table).await, false),
+                None => (Ok(None), true),
             };
-            match page {
-                Some(_) if table.shape() != self.shape => Err(TableError::Transforming(table.name())),
+            match page.map_err(TableError::during_scan)? {
+                Some(_) if !table.schema().has_fields_of(&self.schema) => {
+                    Err(TableError::Transforming(table.name()))
+                }
                 // A row of a bag is returned if any of its records matches.
                 Some(page) if !is_exact || table.kind() == Kind::Bag => {
                     table.retain_matches(&self.query, page).map(Some)

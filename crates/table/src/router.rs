@@ -16,6 +16,7 @@ mod cluster;
 mod deadline;
 mod destination;
 mod lease;
+pub(crate) mod local_move;
 mod moves;
 mod partial;
 pub(crate) mod partitioned;
@@ -320,7 +321,7 @@ impl Router {
             // Waiting for the move to end does not help, but the replica may have applied it before this node.
             Outcome::Rejected(Rejected::Unsupported) if !matches!(location, Location::Missing(_)) => {
                 let is_current = !(was_moving || self.is_moving(call))
-                    || self.moves.extent_of(to.table()) == Some(Extent::Node)
+                    || matches!(self.moves.extent_of(to.table()), Some(Extent::Node(_)))
                     || self.moves.agreed().await.is_ok();
                 if is_current && call.locate().is_same(&location) { Next::Finish } else { Next::Retry }
             }

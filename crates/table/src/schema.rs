@@ -242,6 +242,11 @@ impl Schema {
             && self.collation(0) == other.collation(0)
     }
 
+    /// Like [`has_records_of`](Self::has_records_of), and each attribute also belongs to the same Rust field.
+    pub fn has_fields_of(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other) || self.has_records_of(other) && self.field_names() == other.field_names()
+    }
+
     /// The position of the named attribute. O(attributes).
     pub fn place_of(&self, name: &str) -> Option<u16> {
         let place = self.0.attributes.iter().position(|attribute| attribute.name() == name)?;

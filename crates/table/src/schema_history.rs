@@ -28,28 +28,21 @@ struct Shape {
     schema: Arc<Schema>,
     /// The commit clock after which the schema applied.
     after: u64,
-    overlap: Option<Overlap>,
-}
-
-/// The time in which a table was copied into a new shape, while clients were still writing the old one.
-#[derive(Clone)]
-struct Overlap {
-    /// The last commit clock of that time.
-    until: u64,
-    /// The clocks of the commits that wrote the copy, in ascending order.
+    /// The clocks of the commits that copied the table into this shape, in ascending order. Between them, clients were
+    /// still writing the old shape. Each such write was copied, so none is later than the last of these.
     copied_at: Arc<[u64]>,
 }
 
 impl Shape {
-    fn first(schema: Arc<Schema>) -> Self {
-        Self { schema, after: 0, overlap: None }
+    fn since(after: u64, schema: Arc<Schema>) -> Self {
+        Self { schema, after, copied_at: Arc::default() }
     }
 
     /// Whether a row was written with this shape or a later one.
     fn covers(&self, version: u64) -> bool {
-        let is_new =
-            |overlap: &Overlap| version > overlap.until || overlap.copied_at.binary_search(&version).is_ok();
-        version > self.after && self.overlap.as_ref().is_none_or(is_new)
+        version > self.after
+            && (self.copied_at.last().is_none_or(|last| version > *last)
+                || self.copied_at.binary_search(&version).is_ok())
     }
 }
 
@@ -65,7 +58,7 @@ pub(crate) struct SchemaHistory {
 impl SchemaHistory {
     pub(crate) fn new(schema: Schema) -> Self {
         Self {
-            schemas: ArcSwap::from_pointee(vec![Shape::first(Arc::new(schema))]),
+            schemas: ArcSwap::from_pointee(vec![Shape::since(0, Arc::new(schema))]),
             count: AtomicU32::new(0),
             skipped: AtomicU64::new(0),
         }
@@ -136,16 +129,13 @@ impl TableVersion {
 
     /// Marks the start of a transformation: records written after commit clock `clock` use `schema`.
     pub(crate) fn begin_layout_change_after(&self, clock: u64, schema: &Schema) {
-        self.begin_shape(Shape { schema: Arc::new(schema.clone()), after: clock, overlap: None });
+        self.begin_shape(Shape::since(clock, Arc::new(schema.clone())));
     }
 
-    /// Marks a hidden successor as transformed. The commits with these clocks have filled it, and its predecessor
-    /// accepts no more writes.
-    pub(crate) fn begin_layout_of_copy(&self, copied_at: Vec<u64>) {
-        let until = self.store().clock();
-        let after = copied_at.first().map_or(until, |first| first.saturating_sub(1));
-        let overlap = Some(Overlap { until, copied_at: copied_at.into() });
-        self.begin_shape(Shape { schema: Arc::clone(&self.schema()), after, overlap });
+    /// Marks a filled successor as transformed. Its predecessor in the same store accepts no more writes.
+    pub(crate) fn begin_layout_of_copy(&self) {
+        let (after, copied_at) = self.take_filling();
+        self.begin_shape(Shape { schema: Arc::clone(&self.schema()), after, copied_at: copied_at.into() });
     }
 
     fn begin_shape(&self, shape: Shape) {
@@ -155,7 +145,7 @@ impl TableVersion {
             // Forget the oldest schema. All its rows have been rewritten, and its events have been delivered
             // or dropped.
             schemas.remove(0);
-            schemas[0] = Shape::first(schemas[0].schema.clone());
+            schemas[0] = Shape::since(0, schemas[0].schema.clone());
         }
         self.schema_history.schemas.store(Arc::new(schemas));
         let count = self.schema_history.count.load(Ordering::SeqCst);

@@ -169,9 +169,9 @@ impl Table {
 
     #[cold]
     fn before(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
-        let mut table = self.current.before().ok_or_else(moved_since_snapshot_error)?;
+        let mut table = self.current.before().ok_or_else(TableError::moved_since_snapshot)?;
         while !table.current.is_visible_in(snapshot) {
-            table = table.current.before().ok_or_else(moved_since_snapshot_error)?;
+            table = table.current.before().ok_or_else(TableError::moved_since_snapshot)?;
         }
         Ok(TableVersionRef::Kept(table))
     }
@@ -251,10 +251,6 @@ impl Table {
             }
         }
     }
-}
-
-fn moved_since_snapshot_error() -> TableError {
-    StoreError::SnapshotExpired("the table was moved after the snapshot was opened").into()
 }
 
 impl std::fmt::Debug for Table {

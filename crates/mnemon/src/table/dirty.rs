@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use mnemon_store::Kind;
+use mnemon_store::{Kind, Row};
 use mnemon_table::query::Query;
 use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
@@ -20,7 +20,8 @@ use crate::skipping::Skipping;
 /// Single-key operations are as atomic as their async variants. Multi-record reads see each record as it is
 /// when they reach it, so a concurrent commit may be partly visible. If a write would need agreement between
 /// replicas, it fails with [`Error::Unsupported`] and has no effect. This never happens for local tables.
-/// A write to a disk table returns once the operating system has it, and is synced afterwards.
+/// A write to a disk table returns once the operating system has it, and is synced afterwards. Writes block
+/// during the final switch of a transformation.
 impl<T: Serialize + DeserializeOwned> Table<T> {
     fn dirty_search(&self, mut search: Search<'_>) -> Result<Vec<T>, Error> {
         let (mut skipping, wanted) = (Skipping::new(self), search.limit());
@@ -35,13 +36,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
+    #[inline]
+    fn current_row<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<Row>, Error> {
+        self.table.with_current_replica(|| self.keys().row(&self.table, key))
+    }
+
     /// See [`read`](Self::read).
     ///
     /// # Errors
     /// Same as `read`.
     pub fn dirty_read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
         self.count_access(|| self.keys().term(key));
-        match self.keys().row(&self.table, key)? {
+        match self.current_row(key)? {
             Some(row) => self.codec.first(&self.table, &row),
             None => self.check_key(&self.keys().term(key)?).map(|()| None),
         }
@@ -52,7 +58,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `lookup`.
     pub fn dirty_lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        match self.keys().row(&self.table, key)? {
+        match self.current_row(key)? {
             Some(row) => self.codec.all(&self.table, &row),
             None => self.check_key(&self.keys().term(key)?).map(|()| Vec::new()),
         }
@@ -93,12 +99,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `delete`.
     pub fn dirty_delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
-        let version = self.version();
-        let bytes = self.keys().bytes(version, key)?;
-        self.deleted(
-            key,
-            removed(&self.accepted(version.local_without_quorum()?.submit_now(&delete_op(&bytes))?)?),
-        )
+        let outcome = self.table.with_current_replica(|| {
+            let version = self.version();
+            let bytes = self.keys().bytes(version, key)?;
+            version.local_without_quorum()?.submit_now(&delete_op(&bytes))
+        })?;
+        self.deleted(key, removed(&self.accepted(outcome)?))
     }
 
     /// See [`delete_object`](Self::delete_object).
@@ -132,9 +138,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         by: i64,
     ) -> Result<i64, Error> {
-        let (place, key) = (self.place_of(attribute)?, self.keys().term(key)?);
-        self.check_key(&key)?;
-        self.table.local_without_quorum()?.dirty_update_counter(&key, place, by)
+        self.table.with_current_replica(|| {
+            let (place, key) = (self.place_of(attribute)?, self.keys().term(key)?);
+            self.check_key(&key)?;
+            self.table.local_without_quorum()?.dirty_update_counter(&key, place, by)
+        })
     }
 
     /// See [`range`](Self::range).

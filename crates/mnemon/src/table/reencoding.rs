@@ -21,14 +21,16 @@ impl<T> Table<T> {
         write().await
     }
 
-    /// Like `reencoding`, but synchronous.
+    /// Like `reencoding`, but synchronous. Also repeats a write that a move or a schema change has rejected.
     #[inline]
     pub(super) fn reencoding_now<R>(&self, write: impl Fn() -> Result<R, Error>) -> Result<R, Error> {
-        let shape = self.table.shape();
-        match write() {
-            Err(error) if self.is_outdated(&error, shape) => write(),
-            result => result,
-        }
+        self.table.with_current_replica(|| {
+            let shape = self.table.shape();
+            match write() {
+                Err(error) if self.is_outdated(&error, shape) => write(),
+                result => result,
+            }
+        })
     }
 
     /// `shape` is the layout version before the encoding. It is odd during a change.

@@ -59,31 +59,6 @@ async fn payments() -> (Node, Table<Payment>) {
     (node, payments)
 }
 
-/// Asserts that the write was rejected and had no effect.
-async fn assert_refused<T: std::fmt::Debug>(node: &Node, name: &str, answer: Result<T, Error>) {
-    assert!(matches!(answer, Err(Error::Transforming(_))), "{name}: {answer:?}");
-    let payments = node.table::<Swapped>("payments").unwrap();
-    assert_eq!(payments.read(&1).await.unwrap(), Some(Swapped { id: Id(1), to: 20, from: 10 }), "{name}");
-    assert_eq!(payments.size(), 1, "{name}");
-}
-
-#[tokio::test]
-async fn a_dirty_write_that_was_encoded_for_the_old_shape_is_refused() {
-    macro_rules! check {
-        ($($name:literal: |$payments:ident| $write:expr;)*) => {$(
-            let (node, $payments) = payments().await;
-            let answer = $write;
-            assert_refused(&node, $name, answer).await;
-        )*};
-    }
-    check! {
-        "dirty_write": |payments| payments.dirty_write(&NEW);
-        "dirty_insert_new": |payments| payments.dirty_insert_new(&Payment { id: Id(2), ..NEW });
-        "dirty_delete_object": |payments| payments.dirty_delete_object(&Payment { from: 20, to: 10, ..OLD });
-        "dirty_update_counter": |payments| payments.dirty_update_counter(&Id(1), "from", 5);
-    }
-}
-
 #[tokio::test]
 async fn a_write_that_was_encoded_for_the_old_shape_is_encoded_again() {
     macro_rules! check {
@@ -91,7 +66,7 @@ async fn a_write_that_was_encoded_for_the_old_shape_is_encoded_again() {
             let (node, $payments) = payments().await;
             $write.await.unwrap();
             let stored = node.table::<Swapped>("payments").unwrap().read(&1).await.unwrap();
-            assert_eq!(stored.map(|stored| (stored.from, stored.to)), $expected, stringify!($write));
+            assert_eq!(stored.map(|stored| (stored.from, stored.to)), $expected, "{}", stringify!($write));
         )*};
     }
     check! {
@@ -100,6 +75,10 @@ async fn a_write_that_was_encoded_for_the_old_shape_is_encoded_again() {
         |payments| payments.insert_new(&NEW) => Some((10, 20));
         |payments| payments.delete_object(&OLD) => None;
         |payments| payments.update_counter(&Id(1), "from", 5) => Some((15, 20));
+        |payments| async { payments.dirty_write(&NEW) } => Some((11, 21));
+        |payments| async { payments.dirty_insert_new(&NEW) } => Some((10, 20));
+        |payments| async { payments.dirty_delete_object(&OLD) } => None;
+        |payments| async { payments.dirty_update_counter(&Id(1), "from", 5) } => Some((15, 20));
     }
 }
 
@@ -108,7 +87,8 @@ async fn a_loaded_value_that_was_encoded_for_the_old_shape_is_refused() {
     let (node, payments) = payments().await;
     let loader = async { Ok::<_, Infallible>(Load::Commit(Payment { id: Id(2), ..NEW })) };
     let answer = payments.fetch(&2, loader).await;
-    assert_refused(&node, "fetch", answer).await;
+    assert!(matches!(answer, Err(Error::Transforming(_))), "{answer:?}");
+    assert_eq!(node.table::<Swapped>("payments").unwrap().size(), 1);
 }
 
 #[tokio::test]

@@ -27,6 +27,7 @@ mod memory;
 mod migrations;
 mod mistakes;
 mod mixed_versions;
+mod moves;
 mod nodes;
 mod partitioned;
 mod partitioning;

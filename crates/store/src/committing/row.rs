@@ -142,6 +142,9 @@ impl Store {
             Some(pending_entry) => pending_entry.note(context.version)?,
             None => None,
         };
+        if !checks.is_empty() {
+            copy.record_filling(context.version);
+        }
         let shard_ref = &mut shard;
         let mut guard =
             RowGuard { copy, shard: shard_ref, indexes: &mut indexes, at, context: &mut context, reporting };

@@ -16,6 +16,7 @@ use super::{Directory, DirectoryWriter, LocalGroup, Partitioned};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::router::Extent;
+use crate::router::local_move::LocalMove;
 use crate::router::remote::{Remote, Request};
 use crate::schema::Schema;
 use crate::table::Table;
@@ -143,8 +144,8 @@ impl SharedDirectory {
     }
 
     /// Like `moving`, for a table that stays local.
-    pub(crate) fn moving_locally(&self, name: &str) -> Moving<'_> {
-        self.load().router.moves.begin(name, Extent::Node);
+    pub(crate) fn moving_locally(&self, name: &str, migration: LocalMove) -> Moving<'_> {
+        self.load().router.moves.begin(name, Extent::Node(migration));
         Moving { directory: self, name: name.to_owned() }
     }
 }

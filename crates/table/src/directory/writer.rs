@@ -99,7 +99,7 @@ impl<'d> DirectoryWriter<'d> {
     pub(crate) fn begin_staging(&mut self, name: &str, store: &Store) {
         self.set_reserved(&aside(name), true);
         if self.handle_here(name).is_some_and(|table| std::ptr::eq(table.store(), store)) {
-            self.router.moves.begin(&aside(name), Extent::Node);
+            self.router.moves.begin(&aside(name), Extent::Group);
         }
     }
 

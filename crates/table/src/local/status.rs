@@ -113,6 +113,12 @@ impl TableVersion {
         self.store().set_schema_version(&self.stored.copy, version, sealed);
     }
 
+    /// The clock at which the table was created, and those of the commits that have
+    /// [filled](TableReplica::take_filling) it.
+    pub(crate) fn take_filling(&self) -> (u64, Vec<u64>) {
+        (self.stored.copy.created_at_clock(), self.stored.copy.take_filling())
+    }
+
     /// Whether the rows are still being read from disk, or awaited from a group.
     pub(crate) fn is_loading(&self) -> bool {
         self.stored.copy.is_loading()

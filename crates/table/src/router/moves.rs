@@ -11,6 +11,7 @@ use mnemon_store::{CommitResult, Group, StoreError, TableId};
 use mnemon_term::Term;
 use parking_lot::Mutex;
 
+use super::local_move::LocalMove;
 use super::remote::{Reply, Request};
 use super::{Outcome, Rejected};
 use crate::catalog::Catalog;
@@ -22,10 +23,12 @@ use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// The nodes that a move concerns.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone)]
 pub(crate) enum Extent {
+    /// A local table is replaced by another.
+    Node(LocalMove),
     /// A table is replaced by another in the same store, so no other group is involved.
-    Node,
+    Group,
     Cluster,
 }
 
@@ -44,8 +47,9 @@ pub(crate) struct Moves {
 impl Moves {
     pub(crate) fn begin(&self, name: &str, extent: Extent) {
         let mut names = self.names.lock();
-        let known = names.entry(name.to_owned()).or_insert(extent);
-        *known = extent.max(*known);
+        if !matches!(names.get(name), Some(Extent::Cluster)) {
+            names.insert(name.to_owned(), extent);
+        }
         self.any.store(true, Ordering::SeqCst);
     }
 
@@ -92,13 +96,13 @@ impl Moves {
     }
 
     pub(crate) fn extent_of(&self, name: &str) -> Option<Extent> {
-        self.has_any().then(|| self.names.lock().get(name).copied())?
+        self.has_any().then(|| self.names.lock().get(name).cloned())?
     }
 
     /// Like [`agreed`](Self::agreed), but only if the cluster is moving this table. Other nodes may then already be
     /// writing to its new location.
     pub(crate) async fn agreed_on(&self, name: &str) -> Result<(), TableError> {
-        if self.extent_of(name) == Some(Extent::Cluster) { self.agreed().await } else { Ok(()) }
+        if matches!(self.extent_of(name), Some(Extent::Cluster)) { self.agreed().await } else { Ok(()) }
     }
 }
 

@@ -4,8 +4,10 @@
 
 use tokio::time::Instant;
 
+use super::moves::Extent;
 use crate::error::TableError;
 use crate::table::Table;
+use crate::table_version::TableVersion;
 
 impl Table {
     /// Runs `request`, which encodes and sends one operation. It runs again if a schema change
@@ -37,6 +39,43 @@ impl Table {
             Err(rejection)
         };
         Box::pin(repeat).await
+    }
+
+    /// Runs a synchronous `request` on this node's replica. It runs again if a move or a schema change has rejected it,
+    /// and blocks during the switch of a local table.
+    ///
+    /// # Errors
+    /// The error of the last run; `Unsupported` if a local table is about to be replicated.
+    #[inline]
+    pub fn with_current_replica<T>(
+        &self,
+        request: impl Fn() -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        match request() {
+            Err(TableError::Transforming(_)) => self.repeat_now(&request),
+            result => result,
+        }
+    }
+
+    #[cold]
+    fn repeat_now<T>(&self, request: &dyn Fn() -> Result<T, TableError>) -> Result<T, TableError> {
+        let current_move = || self.router.moves.extent_of(&self.name());
+        loop {
+            let version: &TableVersion = self;
+            let (epoch, earlier_move) = (version.schema_epoch(), current_move());
+            let rejection = match request() {
+                Err(rejection @ TableError::Transforming(_)) => rejection,
+                result => return result,
+            };
+            if version.has_gone_on() || version.check_epoch(epoch).is_err() {
+                continue;
+            }
+            match current_move().or(earlier_move) {
+                Some(Extent::Node(migration)) if migration.wait() => {}
+                Some(Extent::Cluster) if !self.is_shared() => return Err(version.needs_quorum_error()),
+                _ => return Err(rejection),
+            }
+        }
     }
 
     /// Whether a change has rejected an operation that was prepared for this layout, and in this schema epoch.

@@ -200,9 +200,7 @@ impl Table {
             if let Some(epoch) = epoch.filter(|_| before.partitions().is_some()) {
                 // Records of the old partitions may still be on their way to a caller.
                 current.schema_history = before.schema_history.clone();
-                if !before.schema().has_records_of(&schema)
-                    || before.schema().field_names() != schema.field_names()
-                {
+                if !before.schema().has_fields_of(&schema) {
                     current.begin_layout_change_after(first_version_of(epoch), &schema);
                 }
             } else {

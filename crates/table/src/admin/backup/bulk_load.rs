@@ -45,8 +45,8 @@ pub struct BulkLoad<'c> {
     changing: Option<MutexGuard<'c, ()>>,
     table: Arc<Table>,
     way: LoadMode,
-    /// For a transformation of a local table, the clocks of the commits so far.
-    transformed_at: Option<Vec<u64>>,
+    /// Whether the table is the successor of a local one, and has another shape.
+    is_transformation: bool,
     finished: bool,
 }
 
@@ -132,7 +132,7 @@ impl Admin {
         placeholder: Option<ReservedName>,
     ) -> BulkLoad<'c> {
         let way = LoadMode::Reserved { sealed: table.schema().version(), fence: None, rows, placeholder };
-        BulkLoad { admin: self, changing, table, way, transformed_at: None, finished: false }
+        BulkLoad { admin: self, changing, table, way, is_transformation: false, finished: false }
     }
 
     async fn begin_hidden_load<'c>(
@@ -173,7 +173,8 @@ impl Admin {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load = BulkLoad { admin: self, changing, table, way, transformed_at: None, finished: false };
+        let bulk_load =
+            BulkLoad { admin: self, changing, table, way, is_transformation: false, finished: false };
         if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
@@ -206,7 +207,7 @@ impl Admin {
                     changing: Some(changing),
                     table,
                     way,
-                    transformed_at: None,
+                    is_transformation: false,
                     finished: true,
                 });
             }
@@ -220,7 +221,7 @@ impl Admin {
                 changing: Some(changing),
                 table,
                 way,
-                transformed_at: None,
+                is_transformation: false,
                 finished: false,
             };
             bulk_load.table.set_version(sealed, true).await?;
@@ -252,7 +253,7 @@ impl<'c> BulkLoad<'c> {
     /// Declares that the rows of a hidden successor have another shape. It is locked like a reserved table, so that its
     /// rows, which replace others, are not refused for `max_memory`.
     pub(in crate::admin) async fn begin_transformation(&mut self) -> Result<(), TableError> {
-        self.transformed_at = Some(Vec::new());
+        self.is_transformation = true;
         Ok(self.table.set_version(self.table.schema_version(), true).await?)
     }
 
@@ -407,15 +408,12 @@ impl<'c> BulkLoad<'c> {
         let mut checks = Vec::new();
         if let LoadMode::InPlace { sealed, .. } | LoadMode::Reserved { sealed, .. } = &self.way {
             checks.push(Check::Schema { table: self.table.id(), version: *sealed });
-        } else if self.transformed_at.is_some() {
+        } else if self.is_transformation {
             checks.push(Check::Schema { table: self.table.id(), version: self.table.schema_version() });
         }
         let time_ms = self.table.now_ms();
         let commit = Commit { time_ms, checks, ops, with_before: false };
         let applied = self.table.replica().commit(&commit).await;
-        if let (Some(clocks), Ok(applied)) = (&mut self.transformed_at, &applied) {
-            clocks.push(applied.clock);
-        }
         if let LoadMode::InPlace { begun, .. } = &mut self.way {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
@@ -491,8 +489,8 @@ impl<'c> BulkLoad<'c> {
             LoadMode::Aside { .. } => {
                 self.build_indexes(job).await?;
                 job.decide()?;
-                if let Some(clocks) = self.transformed_at.take() {
-                    self.table.begin_layout_of_copy(clocks);
+                if self.is_transformation {
+                    self.table.begin_layout_of_copy();
                 }
                 self.install().await
             }

@@ -2,7 +2,10 @@
 //!
 //! No other node takes part, so there is no job, and a crash leaves either the old table or the new one.
 
+use std::sync::Arc;
+
 use mnemon_control::AttemptId;
+use mnemon_store::SchemaJob;
 use tokio::sync::MutexGuard;
 
 use super::fence::{Fenced, LIFTED_MAX};
@@ -13,6 +16,7 @@ use crate::admin::alter::record_change::RowMapping;
 use crate::admin::jobs::changes::ChangeGuard;
 use crate::error::TableError;
 use crate::rekeying::Rekeying;
+use crate::router::local_move::LocalMove;
 use crate::schema::Schema;
 
 /// Replaces a local table with a copy that has `schema`, and returns the number of its records. Writes continue, and
@@ -26,12 +30,25 @@ pub(in crate::admin) async fn migrate_locally(
     mapping: Option<RowMapping>,
     listed: &ChangeGuard<'_>,
 ) -> Result<u64, TableError> {
+    listed.begin()?;
+    let name = schema.name().to_owned();
+    let (local_move, migration) =
+        LocalMove::new(Box::pin(migrate(admin.shared(), schema, mapping, listed.job().clone())));
+    let _moving = admin.directory.moving_locally(&name, local_move);
+    migration.await
+}
+
+async fn migrate(
+    admin: Arc<Admin>,
+    schema: Schema,
+    mapping: Option<RowMapping>,
+    progress: Arc<SchemaJob>,
+) -> Result<u64, TableError> {
+    let (admin, progress) = (&*admin, &progress);
     let source = &admin.directory().user_table(schema.name())?.newest_handle();
-    let (before, progress) = (&Schema::clone(&source.schema()), listed.job());
-    let _moving = admin.directory.moving_locally(before.name());
+    let before = &Schema::clone(&source.schema());
     let rekeying = Rekeying::between(before, &schema);
     let mut load = admin.begin_move(None, schema).await?;
-    listed.begin()?;
     // Otherwise writes would wait while the indexes are built.
     load.build_indexes(progress).await?;
     if mapping.is_some() {

@@ -91,9 +91,8 @@ impl DirectoryWriter<'_> {
         }
         match serde_json::from_slice::<Schema>(&copy.definition()) {
             Ok(schema) => {
-                let (created_at_clock, shape) = (copy.created_at_clock(), schema.clone());
                 let next = Table::after(&own, schema, copy, group);
-                next.begin_layout_change_after(created_at_clock, &shape);
+                next.begin_layout_of_copy();
                 self.shared.moved.expect_move(&own);
                 self.lead_on(&own.name(), &own, &next);
             }

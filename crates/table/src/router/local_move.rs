@@ -1,0 +1,41 @@
+//! Lets a synchronous caller wait for the migration of a local table.
+//!
+//! The caller may be blocking the only thread of the migration's runtime, so another thread polls the migration meanwhile.
+//! Behind its fence, a migration needs no timer and no other task.
+
+use std::sync::mpsc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{Shared, WeakShared};
+use tokio::runtime::Handle;
+
+use super::deadline::MOVE_WAIT;
+use crate::boxed::Boxed;
+
+type Migration = Boxed<'static, u64>;
+
+/// The migration of a local table, which may have ended.
+#[derive(Clone)]
+pub(crate) struct LocalMove {
+    migration: WeakShared<Migration>,
+    runtime: Handle,
+}
+
+impl LocalMove {
+    /// Also returns the future that runs the migration. Must be called inside a tokio runtime.
+    pub(crate) fn new(migration: Migration) -> (Self, Shared<Migration>) {
+        let running = migration.shared();
+        let migration = running.downgrade().expect("the future has not been polled");
+        (Self { migration, runtime: Handle::current() }, running)
+    }
+
+    /// Blocks until the migration has ended. Returns `false` if that takes longer than a request may wait.
+    pub(super) fn wait(&self) -> bool {
+        let Some(migration) = self.migration.upgrade() else { return true };
+        let (report, ended) = mpsc::sync_channel(1);
+        let runtime = self.runtime.clone();
+        let run = move || report.send(mnemon_platform::block_on(&runtime, migration));
+        drop(mnemon_platform::spawn_blocking_on(&self.runtime, run));
+        ended.recv_timeout(MOVE_WAIT).is_ok()
+    }
+}
