@@ -31,7 +31,8 @@ pub(crate) struct Repair {
 /// # Errors
 /// `Node` if a node is using the directory or the disk fails.
 pub(crate) fn run(repair: &Repair) -> Result<ExitCode, CliError> {
-    let report = mnemon_node::repair_last_replicas(&repair.directory, repair.dry_run, &repair.last_replica)?;
+    let groups = Vec::from_iter(repair.last_replica.iter().copied().map(mnemon_node::GroupId));
+    let report = mnemon_node::repair_last_replicas(&repair.directory, repair.dry_run, &groups)?;
     print(&report.to_string());
     Ok(ExitCode::from(u8::from(report.is_still_damaged())))
 }

@@ -20,7 +20,7 @@ use mnemon_eventual::{EventualReplica, HandOver, Repair};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
-use mnemon_store::{Group, Replica as _, Store, StoreConfig};
+use mnemon_store::{Group, GroupId, Replica as _, Store, StoreConfig};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -65,7 +65,7 @@ pub(crate) struct EventualReplicas {
     has_requested_removal: AtomicBool,
     everywhere: Arc<EventualReplica>,
     /// The replicas of eventual partitions, by group number and replica ID.
-    partitions: Mutex<BTreeMap<(u32, u64), LocalPartition>>,
+    partitions: Mutex<BTreeMap<(GroupId, u64), LocalPartition>>,
     /// When a peer last rejected writes for future timestamps, and how many milliseconds ahead they were.
     refused: Mutex<Option<(Instant, u64)>>,
     /// The origin of the ticks at which all partitions send their batches.
@@ -181,7 +181,7 @@ impl GroupController {
         }
         let everywhere = &replicas.everywhere;
         let is_awaited = |node: NodeId| self.can_confirm(node);
-        let lags_in = |((group, _), own): (&(u32, u64), &LocalPartition)| {
+        let lags_in = |((group, _), own): (&(GroupId, u64), &LocalPartition)| {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().any(|of| lagging.contains(&of.id) && is_awaited(of.node))
         };
@@ -208,7 +208,7 @@ impl GroupController {
         }
         // A stopped node loads all rows at its next start, so only running nodes must have confirmed the writes.
         let is_exempt = |node: NodeId| self.peers.is_stopping(node) || self.peers.is_going(node);
-        let is_confirmed = |((group, _), own): (&(u32, u64), &LocalPartition)| {
+        let is_confirmed = |((group, _), own): (&(GroupId, u64), &LocalPartition)| {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().all(|of| !lagging.contains(&of.id) || is_exempt(of.node))
         };

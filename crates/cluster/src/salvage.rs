@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 
 use mnemon_disc::rows::RowTrees;
 use mnemon_disc::{Salvage, volume};
-use mnemon_store::Salvaged;
+use mnemon_store::{GroupId, Salvaged};
 
 use crate::error::Error;
 use crate::settings::{DIRECTORY, GROUPS_DIRECTORY};
 
 /// The directories of the replicas in a data directory, by group number. The main group is 0.
 #[must_use]
-pub fn replica_directories(data: &Path) -> BTreeMap<u32, PathBuf> {
+pub fn replica_directories(data: &Path) -> BTreeMap<GroupId, PathBuf> {
     let (main, volume) = (data.join(DIRECTORY), volume::current());
     let groups = main.join(GROUPS_DIRECTORY);
     let names = volume.list(&groups).unwrap_or_default();
-    let others = names.iter().filter_map(|name| Some((name.parse().ok()?, groups.join(name))));
-    others.chain(volume.exists(&main).then_some((0, main))).collect()
+    let others = names.iter().filter_map(|name| Some((GroupId(name.parse().ok()?), groups.join(name))));
+    others.chain(volume.exists(&main).then_some((GroupId::MAIN, main))).collect()
 }
 
 /// Returns the state of a replica's tables and log, and the names of the other members that it knows. Blocks.
@@ -41,7 +41,7 @@ pub fn salvage_replica(
     trees: &dyn RowTrees,
     found: &Salvaged,
     draft: &Path,
-) -> Result<(BTreeSet<String>, BTreeSet<u32>), Error> {
+) -> Result<(BTreeSet<String>, BTreeSet<GroupId>), Error> {
     #[cfg(feature = "replication")]
     return mnemon_replica::salvage_replica(files, trees, found, draft)
         .map_err(|cause| Error::Data(format!("cannot salvage the replica: {cause}")));

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_store::{CommitResult, StoreError, TableId};
+use mnemon_store::{CommitResult, GroupId, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::format_level::FormatLevel;
@@ -24,7 +24,7 @@ const UNCLEARED_MAX: usize = 4_096;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Garbage {
     /// The data group that may have the rows.
-    pub group: u32,
+    pub group: GroupId,
     /// The name of the table or partition.
     pub name: String,
     /// The former placeholder.
@@ -39,7 +39,7 @@ impl Garbage {
     pub fn of(placeholder: TableId, definition: &[u8], was_open: bool) -> Option<Self> {
         #[derive(Deserialize)]
         struct Location {
-            group: u32,
+            group: GroupId,
             name: String,
         }
         let Location { group, name } = serde_json::from_slice(definition).ok()?;
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     fn garbage(number: usize, was_open: bool) -> Garbage {
-        let placeholder = TableId::of_group(0, u32::try_from(number).unwrap());
+        let placeholder = TableId::of_group(GroupId::MAIN, u32::try_from(number).unwrap());
         Garbage::of(placeholder, br#"{"name":"t","kind":"set","group":3}"#, was_open).unwrap()
     }
 

@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::memory::{Replication, admit_commit, admit_op};
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, Conflicts, Group, Holders, NewTable, Occupied, Op, OpResult,
-    Precondition, RecordShape, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
-    Victims,
+    Applied, Check, Commit, CommitResult, Conflicts, Group, GroupId, Holders, NewTable, Occupied, Op,
+    OpResult, Precondition, RecordShape, Replica, SchemaChange, Store, StoreError, TableId, TableOp,
+    TableReplica, Victims,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -28,7 +27,7 @@ pub(crate) type Tables = BTreeMap<TableId, Arc<Table>>;
 
 /// Looks up a table by its cluster-wide number.
 pub(crate) fn numbered(tables: &Tables, number: u32) -> Option<&Table> {
-    tables.get(&TableId::of_group(EVENTUAL_GROUP, number)).map(|table| &**table)
+    tables.get(&TableId::of_group(GroupId::EVENTUAL, number)).map(|table| &**table)
 }
 
 /// This node's replica of the eventual tables that share a placement: all unpartitioned tables, or one
@@ -123,7 +122,7 @@ impl EventualReplica {
     /// Looks up a table by its cluster-wide number.
     #[cfg(test)]
     pub(crate) fn table_numbered(&self, number: u32) -> Option<Arc<Table>> {
-        self.table(TableId::of_group(EVENTUAL_GROUP, number)).ok()
+        self.table(TableId::of_group(GroupId::EVENTUAL, number)).ok()
     }
 
     /// The number of deleted keys whose tombstones are still retained.
@@ -147,7 +146,7 @@ impl EventualReplica {
 
     fn create(&self, new: &NewTable, shape: Option<&RecordShape>) -> Result<TableId, StoreError> {
         let number = new.number.ok_or_else(|| StoreError::Exists(new.name.clone()))?;
-        let id = TableId::of_group(EVENTUAL_GROUP, number);
+        let id = TableId::of_group(GroupId::EVENTUAL, number);
         let create = SchemaChange::create(id, new.spec.clone());
         let define = SchemaChange::Define { table: id, definition: new.definition.clone() };
         let indexes =

@@ -14,11 +14,10 @@ mod removal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::op::SetStep;
 use mnemon_store::{
-    Cause, Clock, ExpireWhen, Expiry, Group, Kind, ManualClock, NewTable, Op, Outcome, Replica, Row, Scan,
-    Store, StoreConfig, TableId, TableOptions, When,
+    Cause, Clock, ExpireWhen, Expiry, Group, GroupId, Kind, ManualClock, NewTable, Op, Outcome, Replica, Row,
+    Scan, Store, StoreConfig, TableId, TableOptions, When,
 };
 use mnemon_term::{Record, Term};
 use mnemon_testkit::{Random, Seed};
@@ -73,7 +72,7 @@ impl Node {
     }
 
     fn run(&self, table: u32, op: &Op<'_>) -> Result<Outcome, String> {
-        let copy = self.engine.store().copy(TableId::of_group(EVENTUAL_GROUP, table)).unwrap();
+        let copy = self.engine.store().copy(TableId::of_group(GroupId::EVENTUAL, table)).unwrap();
         let answer = self.engine.commit_one(&copy, self.clock.now_ms(), op).ready().unwrap();
         answer.map_err(|refused| refused.to_string())?.1.map_err(|refused| refused.to_string())
     }

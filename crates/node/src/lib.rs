@@ -68,8 +68,8 @@ pub use mnemon_http::{
 };
 #[cfg(feature = "resp")]
 pub use mnemon_resp::{Bounds, ClientMemoryLimit, KeyspaceEvents, OutputLimit, TlsSettings, UserSpec};
-pub use mnemon_store::Durability;
 pub use mnemon_store::memory::{MemoryGauge, ProcessMemory, SystemMemory};
+pub use mnemon_store::{Durability, GroupId};
 pub use mnemon_table::TableError;
 pub use mnemon_table::schema::{Storage, parse_durability};
 pub use node::Node;

@@ -21,7 +21,7 @@ use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{
     DataDirectory, DirectoryReport, Disc, DiscError, FileReport, FsDisc, LogConfig, Salvage, volume,
 };
-use mnemon_store::{Salvaged, Store, StoreConfig, SystemClock};
+use mnemon_store::{GroupId, Salvaged, Store, StoreConfig, SystemClock};
 use mnemon_table::schema::Schema;
 
 use crate::disc::losses::record_repair;
@@ -104,7 +104,11 @@ pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
 ///
 /// # Errors
 /// Same as [`repair`], and `Data` if the node has no replica of one of the groups.
-pub fn repair_last_replicas(path: &Path, dry_run: bool, groups: &[u32]) -> Result<RepairReport, NodeError> {
+pub fn repair_last_replicas(
+    path: &Path,
+    dry_run: bool,
+    groups: &[GroupId],
+) -> Result<RepairReport, NodeError> {
     if !path.is_dir() {
         return Err(NodeError::Data(format!("{} is not a directory", path.display())));
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use mnemon_control::{Deletions, FormatLevel};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
-use mnemon_store::{GroupSnapshot, Store, StoreError};
+use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::default_copies::DefaultCopies;
@@ -62,9 +62,9 @@ impl SnapshotMeta {
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
         let mut bytes = encode(self)?;
         let groups = || self.machine.groups.placed.iter();
-        let registries: BTreeMap<u32, &ReplicaRegistry> =
+        let registries: BTreeMap<GroupId, &ReplicaRegistry> =
             groups().map(|(group, placed)| (*group, &placed.registry)).collect();
-        let in_ram: BTreeSet<u32> =
+        let in_ram: BTreeSet<GroupId> =
             groups().filter(|(_, of)| of.is_in_ram()).map(|(group, _)| *group).collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
@@ -73,13 +73,13 @@ impl SnapshotMeta {
         bytes.extend(encode(&self.machine.jobs)?);
         bytes.extend(encode(&self.machine.level)?);
         bytes.extend(encode(&self.machine.transactions)?);
-        let storages: BTreeMap<u32, &GroupStorage> =
+        let storages: BTreeMap<GroupId, &GroupStorage> =
             groups().map(|(group, of)| (*group, &of.storage)).collect();
         bytes.extend(encode(&storages)?);
-        let withdrawn: BTreeMap<u32, &BTreeSet<u128>> =
+        let withdrawn: BTreeMap<GroupId, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.withdrawn)).collect();
         bytes.extend(encode(&withdrawn)?);
-        let sources: BTreeMap<u32, &BTreeSet<u128>> =
+        let sources: BTreeMap<GroupId, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.sources)).collect();
         bytes.extend(encode(&sources)?);
         // Only the main group knows the level.
@@ -119,8 +119,8 @@ impl SnapshotMeta {
 
 /// Reads the values that follow the first one in a snapshot's metadata.
 fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Result<()> {
-    let in_ram: BTreeSet<u32>;
-    let mut registries: BTreeMap<u32, ReplicaRegistry>;
+    let in_ram: BTreeSet<GroupId>;
+    let mut registries: BTreeMap<GroupId, ReplicaRegistry>;
     (machine.claims, in_ram, machine.zones) = take_or_default(&mut rest)?;
     (registries, machine.guards) = take_or_default(&mut rest)?;
     machine.recent_writes = take_or_default(&mut rest)?;
@@ -129,10 +129,10 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.level = take_or_default(&mut rest)?;
     machine.transactions = take_or_default(&mut rest)?;
     machine.transactions.rebuild_locks();
-    let mut storages: BTreeMap<u32, GroupStorage> = take_or_default(&mut rest)?;
-    let mut withdrawn: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
-    let mut sources: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
-    let mut failovers: BTreeMap<u32, Failover> = take_or_default(&mut rest)?;
+    let mut storages: BTreeMap<GroupId, GroupStorage> = take_or_default(&mut rest)?;
+    let mut withdrawn: BTreeMap<GroupId, BTreeSet<u128>> = take_or_default(&mut rest)?;
+    let mut sources: BTreeMap<GroupId, BTreeSet<u128>> = take_or_default(&mut rest)?;
+    let mut failovers: BTreeMap<GroupId, Failover> = take_or_default(&mut rest)?;
     (machine.losses, machine.has_forgotten_members) = take_or_default(&mut rest)?;
     machine.default_copies = take_or_default(&mut rest)?;
     machine.deletions = Arc::new(take_or_default(&mut rest)?);
@@ -265,7 +265,7 @@ impl GroupDirectory {
     /// `Disc`; `AlreadyMember`.
     pub fn found(
         &mut self,
-        (cluster, group): (u128, u32),
+        (cluster, group): (u128, GroupId),
         own: u64,
         members: &[Member],
         store: &Store,
@@ -289,7 +289,7 @@ impl GroupDirectory {
         placement: String,
         store: &Store,
     ) -> Result<(), GroupError> {
-        let mut machine = StateMachine::with_members(0, std::slice::from_ref(founder));
+        let mut machine = StateMachine::with_members(GroupId(0), std::slice::from_ref(founder));
         machine.default_copies = Some(DefaultCopies { placement, last_member: 0 });
         self.found_with(machine, Membership { cluster, member: founder.number }, store)
     }
@@ -336,7 +336,7 @@ impl GroupDirectory {
             hard: HardStateRecord::default(),
             age: 0,
             // The real group number arrives with the snapshot.
-            machine: StateMachine::with_members(0, members),
+            machine: StateMachine::with_members(GroupId(0), members),
             tables: store.group_snapshot()?.tables().to_vec(),
         })
     }
@@ -439,11 +439,11 @@ mod tests {
         machine.groups.change(make, &BTreeMap::new()).unwrap();
         machine.zones.insert(1, "east".to_owned());
         let unregistered = machine.clone();
-        let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
+        let register = GroupChange::Registry { group: GroupId(1), change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
-        machine.groups.placed.get_mut(&1).unwrap().withdrawn.insert(20);
-        machine.groups.placed.get_mut(&1).unwrap().sources.insert(30);
-        machine.guards.origins.insert(mnemon_store::TableId::of_group(0, 300), 7);
+        machine.groups.placed.get_mut(&GroupId(1)).unwrap().withdrawn.insert(20);
+        machine.groups.placed.get_mut(&GroupId(1)).unwrap().sources.insert(30);
+        machine.guards.origins.insert(mnemon_store::TableId::of_group(GroupId::MAIN, 300), 7);
         let snapshot = SnapshotMeta {
             format: FORMAT,
             cluster: 1,

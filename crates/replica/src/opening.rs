@@ -150,7 +150,7 @@ impl Opening {
             (engine.committer, workers) = (Some(committer), Some(others));
             if let Some(torn) = &found.torn {
                 let (file, offset) = (&torn.file, torn.offset);
-                tracing::warn!(group, %file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
+                tracing::warn!(group = group.0, %file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
             }
         }
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
@@ -160,7 +160,7 @@ impl Opening {
             let (failure, committer) = driver.run_thread(&inbox);
             if let Some(cause) = &failure {
                 tracing::error!(
-                    group,
+                    group = group.0,
                     cause,
                     "this node's copy of the cluster's tables failed and is closing"
                 );

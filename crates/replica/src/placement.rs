@@ -10,7 +10,7 @@ mod sources;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, StoreError};
 
 use serde::{Deserialize, Serialize};
 
@@ -110,42 +110,42 @@ pub(crate) enum GroupChange {
     /// Creates a group on these nodes, or reuses an existing one.
     Make { nodes: Vec<u128>, copies: Option<u16> },
     /// Records that the group's first node has founded it.
-    Founded(u32),
+    Founded(GroupId),
     /// Removes this node from all groups, including groups that have no other node.
     Vacate(u128),
     /// Excludes one of two voters, so that the other can continue alone.
-    Exclude { group: u32, member: u64, by: u64 },
+    Exclude { group: GroupId, member: u64, by: u64 },
     /// Moves the group to other nodes.
-    Place { group: u32, nodes: Vec<u128>, copies: Option<u16> },
+    Place { group: GroupId, nodes: Vec<u128>, copies: Option<u16> },
     /// Creates a RAM group on these nodes, or reuses an existing one.
     MakeInRam { nodes: Vec<u128>, copies: Option<u16> },
     /// Occurs only in logs of earlier versions, and has no effect.
-    FoundAnew(u32),
+    FoundAnew(GroupId),
     /// A change of the replicas of a RAM group.
-    Registry { group: u32, change: RegistryChange },
+    Registry { group: GroupId, change: RegistryChange },
     /// Adds this node to the groups that have too few replicas, if it is a member.
     Reinstate(u128),
     /// Removes this node from all groups, except those that would have no voter left.
     Drain(u128),
     /// Lets `member` on `node` start the generation of a disk group that follows `generation`, and excludes the
     /// `others`.
-    Generation { group: u32, generation: u64, member: u64, node: u128, others: Vec<u64> },
+    Generation { group: GroupId, generation: u64, member: u64, node: u128, others: Vec<u64> },
     /// Creates a group with any storage on these nodes, or reuses an existing one.
     MakeWithStorage { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage },
     /// Records that a RAM replica of a mixed group has become a disk replica.
-    SavedToDisc { group: u32, node: u128 },
+    SavedToDisc { group: GroupId, node: u128 },
     /// Like `Drain`, but the groups that are placed by name record the node, so that `Reinstate` returns it.
     Withdraw(u128),
     /// Records that one of the group's sources has no replica.
-    ReleaseSource { group: u32, node: u128 },
+    ReleaseSource { group: GroupId, node: u128 },
     /// Lets one of two voters continue alone.
-    Grant { group: u32, grant: Grant },
+    Grant { group: GroupId, grant: Grant },
     /// Records that the group no longer depends on the holder of `grant`.
-    ReleaseGrant { group: u32, grant: Grant, floor: (u64, u64) },
+    ReleaseGrant { group: GroupId, grant: Grant, floor: (u64, u64) },
     /// Assigns a replica to another member, if the group is placed by count and still has the node `from`.
-    Substitute { group: u32, from: u128, to: u128 },
+    Substitute { group: GroupId, from: u128, to: u128 },
     /// Deletes a group that has no tables and no unfinished transactions.
-    Retire(u32),
+    Retire(GroupId),
     /// Like `MakeWithStorage`, but returns to the first free slot after this many. Only tests use it.
     MakeWithin { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage, slots: u32 },
 }
@@ -153,9 +153,9 @@ pub(crate) enum GroupChange {
 /// All groups except the main group, by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Groups {
-    pub(crate) placed: BTreeMap<u32, Placed>,
+    pub(crate) placed: BTreeMap<GroupId, Placed>,
     /// The number of the latest group.
-    made: u32,
+    made: GroupId,
 }
 
 impl Groups {
@@ -167,23 +167,23 @@ impl Groups {
         &mut self,
         change: GroupChange,
         members: &BTreeMap<u64, Member>,
-    ) -> Result<u32, StoreError> {
+    ) -> Result<GroupId, StoreError> {
         match change {
             GroupChange::Vacate(node) => {
                 self.vacate(node, members);
-                Ok(0)
+                Ok(GroupId(0))
             }
             GroupChange::Drain(node) => {
                 self.drain(node, members);
-                Ok(0)
+                Ok(GroupId(0))
             }
             GroupChange::Withdraw(node) => {
                 self.withdraw(node, members);
-                Ok(0)
+                Ok(GroupId(0))
             }
             GroupChange::Reinstate(node) => {
                 self.reinstate(node, members);
-                Ok(0)
+                Ok(GroupId(0))
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC, SLOTS),
             GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM, SLOTS),
@@ -252,18 +252,18 @@ impl Groups {
 
     fn substitute(
         &mut self,
-        group: u32,
+        group: GroupId,
         from: u128,
         to: u128,
         members: &BTreeMap<u64, Member>,
-    ) -> Result<u32, StoreError> {
+    ) -> Result<GroupId, StoreError> {
         let Placed { nodes, copies, .. } = self.get_mut(group)?;
         let is_free = copies.is_some() && !nodes.contains(&to) && members.values().any(|of| of.node == to);
         *nodes.iter_mut().find(|node| is_free && **node == from).ok_or(StoreError::Cancelled)? = to;
         Ok(group)
     }
 
-    fn change_registry(&mut self, group: u32, change: RegistryChange) -> Result<u32, StoreError> {
+    fn change_registry(&mut self, group: GroupId, change: RegistryChange) -> Result<GroupId, StoreError> {
         let placed = self.get_mut(group)?;
         let generation = placed.registry.generation;
         if !placed.registry.apply(change, &placed.nodes) {
@@ -281,11 +281,16 @@ impl Groups {
         Ok(group)
     }
 
-    fn get_mut(&mut self, group: u32) -> Result<&mut Placed, StoreError> {
+    fn get_mut(&mut self, group: GroupId) -> Result<&mut Placed, StoreError> {
         self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))
     }
 
-    fn place(&mut self, group: u32, nodes: Vec<u128>, copies: Option<u16>) -> Result<u32, StoreError> {
+    fn place(
+        &mut self,
+        group: GroupId,
+        nodes: Vec<u128>,
+        copies: Option<u16>,
+    ) -> Result<GroupId, StoreError> {
         let storage = &self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.storage;
         // Several lost groups can all have an empty node list, so that list need not be unique.
         if !nodes.is_empty() && self.group_of(&nodes, copies, storage).is_some_and(|other| other != group) {
@@ -303,7 +308,7 @@ impl Groups {
         copies: Option<u16>,
         storage: GroupStorage,
         slots: u32,
-    ) -> Result<u32, StoreError> {
+    ) -> Result<GroupId, StoreError> {
         if let Some(group) = self.group_of(&nodes, copies, &storage) {
             return Ok(group);
         }
@@ -315,7 +320,7 @@ impl Groups {
         Ok(self.made)
     }
 
-    fn group_of(&self, nodes: &[u128], copies: Option<u16>, storage: &GroupStorage) -> Option<u32> {
+    fn group_of(&self, nodes: &[u128], copies: Option<u16>, storage: &GroupStorage) -> Option<GroupId> {
         let is_same = |placed: &Placed| {
             // A new table must not inherit a node that may return to the group.
             placed.withdrawn.is_empty()
@@ -375,7 +380,7 @@ impl Groups {
     /// the second node can copy the rows.
     fn hand_on(&mut self, node: u128, others: &BTreeMap<u64, Member>) {
         let is_last = |placed: &Placed| placed.copies.is_some() && placed.nodes == [node];
-        let last: Vec<u32> =
+        let last: Vec<GroupId> =
             self.placed.iter().filter(|(_, placed)| is_last(placed)).map(|(group, _)| *group).collect();
         for group in last {
             let next = self.next_for(group, others);
@@ -418,7 +423,7 @@ impl Groups {
 
     /// Adds the least loaded nodes to groups that have too few replicas.
     pub(crate) fn fill(&mut self, members: &BTreeMap<u64, Member>) {
-        let lacking: Vec<u32> = self
+        let lacking: Vec<GroupId> = self
             .placed
             .iter()
             .filter(|(_, placed)| members.values().any(|member| placed.needs(member.node)))
@@ -435,7 +440,7 @@ impl Groups {
     }
 
     /// The node with the fewest groups among the nodes that have no replica of `group`.
-    fn next_for(&self, group: u32, members: &BTreeMap<u64, Member>) -> Option<u128> {
+    fn next_for(&self, group: GroupId, members: &BTreeMap<u64, Member>) -> Option<u128> {
         let has = |placed: &Placed, member: &Member| placed.nodes.contains(&member.node);
         let load = |member: &Member| self.placed.values().filter(|placed| has(placed, member)).count();
         let placed = self.placed.get(&group)?;

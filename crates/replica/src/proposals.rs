@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use mnemon_control::JobReply;
-use mnemon_store::{Applied, StoreError, TableId};
+use mnemon_store::{Applied, GroupId, StoreError, TableId};
 use tokio::sync::oneshot;
 
 use crate::encoded_body::EncodedBody;
@@ -28,7 +28,7 @@ pub(crate) enum Answer {
     Commit(Result<Applied, StoreError>),
     Schema(Result<(), StoreError>),
     Table(Result<TableId, StoreError>),
-    Group(Result<u32, StoreError>),
+    Group(Result<GroupId, StoreError>),
     Name(Option<(Claim, bool)>),
     Job(JobReply),
     Step(bool),

@@ -123,7 +123,7 @@ impl RaftReplica {
             Err(cause) => {
                 let node = members::node_name(&self.shared.status.borrow().members, from);
                 let group = self.links.group();
-                tracing::warn!(name: "invalid_message", group, node, %cause, "dropped an invalid message from another node");
+                tracing::warn!(name: "invalid_message", group = group.0, node, %cause, "dropped an invalid message from another node");
             }
         }
     }
@@ -368,7 +368,7 @@ impl RaftReplica {
                 (None, _) => Ok(()),
             };
             if let Err(cause) = closed {
-                tracing::warn!(group = self.links.group(), %cause, "the Raft log was not closed cleanly");
+                tracing::warn!(group = self.links.group().0, %cause, "the Raft log was not closed cleanly");
             }
         }
     }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use mnemon_disc::log::Content;
 use mnemon_disc::rows::{ROWS_DIRECTORY, RowTrees};
 use mnemon_disc::{DataDirectory, DiscError, Salvage, volume};
-use mnemon_store::{DamagedSnapshot, Salvaged, Store, StoreConfig, StoreError, SystemClock};
+use mnemon_store::{DamagedSnapshot, GroupId, Salvaged, Store, StoreConfig, StoreError, SystemClock};
 use raft::eraftpb::{Entry, EntryType};
 
 use crate::directory::SnapshotMeta;
@@ -75,7 +75,7 @@ pub fn salvage_replica(
     trees: &dyn RowTrees,
     found: &Salvaged,
     draft: &Path,
-) -> Result<(BTreeSet<String>, BTreeSet<u32>), GroupError> {
+) -> Result<(BTreeSet<String>, BTreeSet<GroupId>), GroupError> {
     let snapshot = Some(read_snapshot(files)?).filter(|of| of.index > 0).ok_or(GroupError::NotMember)?;
     let mut directory = DataDirectory::open(draft, || files.node().0)?;
     let source = DamagedSnapshot { tables: &snapshot.tables, files, trees };

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use mnemon_control::{Deletions, Jobs};
 use mnemon_derive::ThreadSafe;
 use mnemon_store::two_phase::{TableIds, Unfinished};
-use mnemon_store::{SchemaWatcher, Store, TableId};
+use mnemon_store::{GroupId, SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -72,7 +72,7 @@ pub(crate) struct Shared {
     pub(crate) write_locks: Mutex<Vec<WriteLock>>,
     /// The unfinished transactions, each with the tables that cannot move until it ends.
     pub(crate) unfinished: Mutex<Vec<(Unfinished, TableIds)>>,
-    pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
+    pub(crate) groups: watch::Sender<BTreeMap<GroupId, Placed>>,
     pub(crate) losses: watch::Sender<Losses>,
     pub(crate) deletions: watch::Sender<Arc<Deletions>>,
     pub(crate) default_copies: watch::Sender<Option<DefaultCopies>>,

@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use mnemon_disc::testing::Fate;
 use mnemon_store::{
-    Commit, IndexId, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError, TableId,
-    TableOp, TableOptions, Value,
+    Commit, GroupId, IndexId, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError,
+    TableId, TableOp, TableOptions, Value,
 };
 use mnemon_testkit::{Random, Seed, TableState, scaled};
 use tokio::sync::oneshot::Receiver as Awaited;
@@ -38,7 +38,7 @@ use crate::proposals::Answer;
 
 const ELECTION_TICKS: usize = 10;
 const TICK_MS: u64 = 50;
-const TABLE: TableId = TableId::of_group(0, mnemon_store::group::FIRST_AUTO_TABLE_NUMBER);
+const TABLE: TableId = TableId::of_group(GroupId::MAIN, mnemon_store::group::FIRST_AUTO_TABLE_NUMBER);
 const STEPS: u64 = 20_000;
 /// Number of fault-free rounds within which the group must settle.
 const CALM_ROUNDS: usize = 4_000;

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use mnemon_disc::{CheckpointRef, Disc, NodeId};
-use mnemon_store::{GroupSnapshot, Store, StoreError};
+use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError};
 use raft::eraftpb::Entry;
 
 use crate::catch_up::SnapshotOffer;
@@ -53,7 +53,7 @@ impl Job {
             }
             Self::Read(read, _permit) => Done::Read(read.run().inspect_err(|cause| {
                 tracing::warn!(
-                    group = links.group(),
+                    group = links.group().0,
                     cause,
                     "cannot read the Raft log; sending a snapshot instead"
                 );
@@ -61,7 +61,7 @@ impl Job {
             Self::Spill(write) => Done::Spilled(write.run()),
             Self::Compact => {
                 if let Err(cause) = store.compact_trees() {
-                    tracing::warn!(group = links.group(), %cause, "cannot compact the rows of a disk-only replica");
+                    tracing::warn!(group = links.group().0, %cause, "cannot compact the rows of a disk-only replica");
                 }
                 Done::Compacted
             }
@@ -70,7 +70,7 @@ impl Job {
                 let accepted = offer.map_or(Ok(()), |offer| links.offer_snapshot(to, offer));
                 let sent = accepted.and_then(|()| sending.run(links, store.limits()));
                 if let Err(cause) = &sent {
-                    tracing::warn!(group = links.group(), node, %cause, "cannot send a snapshot; retrying");
+                    tracing::warn!(group = links.group().0, node, %cause, "cannot send a snapshot; retrying");
                 }
                 Done::Sent { to, transfer, result: sent }
             }
@@ -97,12 +97,14 @@ impl Writing {
 
 impl Writing {
     /// Removes the tables with unreadable files from `known`, so that they are written again. Returns those files.
-    fn exclude_damaged_files(&mut self, group: u32) -> Vec<CheckpointRef> {
+    fn exclude_damaged_files(&mut self, group: GroupId) -> Vec<CheckpointRef> {
         let (disc, node) = &self.place;
         let is_damaged = |file: &CheckpointRef| {
             let verified = file.open(&**disc, *node).and_then(|checkpoint| checkpoint.verify());
             verified
-                .inspect_err(|cause| tracing::warn!(group, %cause, "rewriting a snapshot file from memory"))
+                .inspect_err(
+                    |cause| tracing::warn!(group = group.0, %cause, "rewriting a snapshot file from memory"),
+                )
                 .is_err()
         };
         let damaged = Vec::from_iter(self.known.iter().copied().filter(is_damaged));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use mnemon_control::{Deletions, FormatLevel, Jobs};
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
-use mnemon_store::{Applied, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
+use mnemon_store::{Applied, GroupId, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -33,7 +33,6 @@ use crate::quarantine::Quarantine;
 use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
-use mnemon_store::group::GROUPS_MAX;
 use recent_writes::RecentWrites;
 use transactions::Transactions;
 
@@ -61,7 +60,7 @@ pub(crate) struct StateMachine {
     /// The log index up to which the voters know all changes of the voters.
     confirmed: u64,
     /// This group's number. The main group is 0.
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     /// Main group only: the placement of the other groups.
     pub(crate) groups: Groups,
     /// Main group only: the global names. Serde skips this field, because snapshots append it
@@ -141,7 +140,7 @@ impl Effects<'_> {
 
 impl StateMachine {
     /// The initial state, with only the group number and the members.
-    pub(crate) fn with_members(group: u32, members: &[Member]) -> Self {
+    pub(crate) fn with_members(group: GroupId, members: &[Member]) -> Self {
         let last_member = members.iter().map(|member| member.number).max().unwrap_or(0);
         let members = members.iter().map(|member| (member.number, member.clone())).collect();
         Self { members, last_member, group, ..Self::default() }
@@ -343,7 +342,7 @@ impl StateMachine {
     }
 
     /// Changes the placement of groups, unless a table was created after log index `as_of`.
-    fn change_groups(&mut self, change: GroupChange, as_of: u64) -> Result<u32, StoreError> {
+    fn change_groups(&mut self, change: GroupChange, as_of: u64) -> Result<GroupId, StoreError> {
         if self.guards.has_table_newer_than(as_of) {
             return Err(StoreError::Cancelled);
         }
@@ -397,7 +396,7 @@ impl StateMachine {
                 let version = to.store.copy(*table)?.schema_version() + 1;
                 to.store.change_schema(&SchemaChange::Version { table: *table, version, sealed: false })?;
                 self.reserved.remove(table);
-                if self.group == 0 {
+                if self.group == GroupId(0) {
                     self.guards.inherit_origin(*replaces, *table);
                 }
                 self.guards.forget(*replaces);
@@ -468,7 +467,7 @@ impl StateMachine {
     fn next_table(&mut self, to: &Effects<'_>) -> TableId {
         loop {
             // Each generation of a slot starts elsewhere, so that the ID of a table in a retired group matches nothing.
-            let first = FIRST_AUTO_TABLE_NUMBER + self.group / GROUPS_MAX * 1_021;
+            let first = FIRST_AUTO_TABLE_NUMBER + self.group.generation() * 1_021;
             let table = TableId::of_group(self.group, first.wrapping_add(self.tables_made));
             self.tables_made = self.tables_made.wrapping_add(1);
             if table.number() >= FIRST_AUTO_TABLE_NUMBER && to.store.copy(table).is_err() {

@@ -2,6 +2,7 @@
 
 use crate::event::TableId;
 use crate::group::Occupied;
+use crate::group_id::GroupId;
 use crate::index_id::IndexId;
 use crate::memory::Shortage;
 
@@ -140,7 +141,7 @@ pub enum StoreError {
     Unmergeable(TableId),
     /// No replication group has this number.
     #[error("the cluster has no replication group {0}")]
-    NoGroup(u32),
+    NoGroup(GroupId),
     /// A quorum of the table's replicas is unreachable. Nothing was proposed.
     #[error("{0}")]
     NoQuorum(String),

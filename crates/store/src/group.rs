@@ -24,66 +24,12 @@ use crate::two_phase::{Step, Unfinished};
 /// The maximum size of an encoded commit in a Raft group.
 pub const MAX_COMMIT_BYTES: usize = 32 << 20;
 
-/// The first ID of replicated tables. Lower IDs belong to local tables.
-pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
-
 /// The first table number that a group assigns automatically. Lower numbers are reserved for tables with
 /// fixed numbers.
 pub const FIRST_AUTO_TABLE_NUMBER: u32 = 1 << 8;
 
-/// The number of table IDs per group.
-const TABLES_PER_GROUP: u32 = 1 << 19;
-
-/// The number of slots for groups. A table's ID has room only for the slot of its group.
-///
-/// A group's number is `generation * GROUPS_MAX + slot`, and is never reused. Its slot is, once the group is retired.
-pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_PER_GROUP;
-
-/// The group number reserved for eventually consistent tables, which every node writes independently.
-pub const EVENTUAL_GROUP: u32 = GROUPS_MAX - 1;
-
 /// The timestamp of an eventual write contains its member's ID modulo this number.
 pub const MEMBER_TAGS: u64 = 1 << 10;
-
-/// The slot of a group. The groups that exist at one time have different slots, except for eventual partitions.
-#[must_use]
-pub const fn slot_of(group: u32) -> u32 {
-    group % GROUPS_MAX
-}
-
-impl TableId {
-    /// Returns the ID of a group's table with this number. Table numbers wrap around within a group.
-    #[must_use]
-    pub const fn of_group(group: u32, number: u32) -> Self {
-        Self(FIRST_SHARED_TABLE + slot_of(group) * TABLES_PER_GROUP + number % TABLES_PER_GROUP)
-    }
-
-    /// Whether the table may be replicated.
-    #[must_use]
-    #[inline]
-    pub fn is_shared(self) -> bool {
-        self.0 >= FIRST_SHARED_TABLE
-    }
-
-    /// Returns the [slot](slot_of) of the table's replication group, or `None` for a local table.
-    #[must_use]
-    pub fn slot(self) -> Option<u32> {
-        self.is_shared().then(|| (self.0 - FIRST_SHARED_TABLE) / TABLES_PER_GROUP)
-    }
-
-    /// Whether the table has the slot of this group.
-    #[must_use]
-    pub fn is_in(self, group: u32) -> bool {
-        self.slot() == Some(slot_of(group))
-    }
-
-    /// Returns the table's number within its node or group.
-    #[must_use]
-    #[inline]
-    pub fn number(self) -> u32 {
-        if self.is_shared() { self.0 % TABLES_PER_GROUP } else { self.0 }
-    }
-}
 
 /// A table to be created on all replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -131,9 +131,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::group_id::GroupId;
     use crate::{Expiry, Kind, ManualClock, Op, StoreConfig, TableOptions, When};
 
-    const SHARED: TableId = TableId::of_group(1, 300);
+    const SHARED: TableId = TableId::of_group(GroupId(1), 300);
 
     fn replica(table: TableId, max_entries: Option<u64>) -> (Store, Arc<TableReplica>) {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));

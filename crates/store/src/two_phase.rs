@@ -11,6 +11,7 @@ use serde_bytes::ByteBuf;
 use smallvec::SmallVec;
 
 use crate::event::TableId;
+use crate::group_id::GroupId;
 pub use claims::{Claim, Claims};
 pub use pending_writes::{PendingSet, PendingWrites, Resolution};
 
@@ -35,7 +36,7 @@ pub enum Step {
         /// The transaction.
         id: TransactionId,
         /// The group that decides.
-        primary: u32,
+        primary: GroupId,
         /// This group's part, as an encoded [`Commit`](crate::Commit).
         commit: ByteBuf,
     },
@@ -67,7 +68,7 @@ pub enum Step {
 }
 
 /// Group numbers.
-pub type Groups = SmallVec<[u32; 4]>;
+pub type Groups = SmallVec<[GroupId; 4]>;
 
 /// Work that a group's leader completes if the coordinator does not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +87,7 @@ pub enum Stage {
     /// A transaction holds locks or waits for them, and is not prepared.
     Locked(TransactionId),
     /// A transaction waits for the decision of this primary group.
-    Prepared(TransactionId, u32),
+    Prepared(TransactionId, GroupId),
     /// A transaction is committed, and these groups may not have resolved it.
     Decided(TransactionId, Groups),
 }

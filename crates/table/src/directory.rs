@@ -25,8 +25,8 @@ mod shared;
 mod writer;
 
 pub(crate) use encoding::{
-    DATABASE_NAMES, Located, MAIN, PARTITIONS, StoredDefinition, aside, claims, definition, is_numbered,
-    new_rows, new_table, parent_of, table_named, tables_named,
+    DATABASE_NAMES, Located, PARTITIONS, StoredDefinition, aside, claims, definition, is_numbered, new_rows,
+    new_table, parent_of, table_named, tables_named,
 };
 pub use encoding::{check_whole, database_number, partition_number, table_of_partition};
 pub use eventual::{EventualPartition, PartitionReplica};
@@ -45,7 +45,7 @@ use std::sync::Arc;
 
 use imbl::{HashMap, OrdMap, OrdSet};
 use mnemon_derive::ThreadSafe;
-use mnemon_store::{Group, Store, TableId};
+use mnemon_store::{Group, GroupId, Store, TableId};
 
 use crate::error::TableError;
 use crate::local::LocalTable;
@@ -65,13 +65,13 @@ pub struct Directory {
     /// True until this node has caught up with its groups after starting.
     awaits_groups: bool,
     /// The groups whose replica is about to be removed from this node, with their tables.
-    leaving: BTreeMap<u32, Arc<[Arc<Table>]>>,
+    leaving: BTreeMap<GroupId, Arc<[Arc<Table>]>>,
     /// This node's replica of the unpartitioned eventual tables.
     eventual_tables: Option<Arc<dyn Group>>,
     /// The partitions of eventual tables, by their groups.
-    eventual: OrdMap<u32, Arc<EventualPartition>>,
+    eventual: OrdMap<GroupId, Arc<EventualPartition>>,
     /// The open tables in this node's data groups, by group and name, whether or not a placeholder refers to them.
-    opened: OrdMap<(u32, String), OpenedTable>,
+    opened: OrdMap<(GroupId, String), OpenedTable>,
     /// The names that are reserved for replicated tables.
     reserved: OrdSet<String>,
     /// The tables whose replacement is reserved in the main group.
@@ -93,7 +93,7 @@ struct Entry {
 /// This node's record of a table in a data group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Placeholder {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     /// The ID of the placeholder, not of the table.
     pub(crate) id: TableId,
 }
@@ -144,7 +144,7 @@ impl Directory {
         match self.remote_group(name) {
             Some(group) => self.no_copy(name, group),
             None if self.awaits_groups() => {
-                let damage = self.router.damage_error(name, MAIN).filter(|_| self.groups.is_empty());
+                let damage = self.router.damage_error(name, GroupId::MAIN).filter(|_| self.groups.is_empty());
                 damage.unwrap_or_else(|| TableError::Loading { table: name.to_owned(), percent: 0 })
             }
             None => TableError::NoTable(name.to_owned()),

@@ -36,11 +36,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, StoreError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::catalog::Catalog;
-use crate::directory::MAIN;
 use crate::error::TableError;
 use crate::transaction::cross_group::Coordinators;
 use crate::type_faults::TypeFaults;
@@ -132,7 +131,7 @@ impl Router {
 
     /// Whether this node has a replica of a group, but does not lead it.
     #[must_use]
-    pub fn follows(&self, group: u32) -> bool {
+    pub fn follows(&self, group: GroupId) -> bool {
         self.cluster().and_then(|cluster| cluster.replica(group)).is_some_and(|replica| !replica.is_leader())
     }
 
@@ -197,7 +196,7 @@ impl Router {
     }
 
     /// The node on which a call for a group is tried first, unless that is this node or none is reachable.
-    pub fn first_peer(&self, group: u32) -> Option<Peer> {
+    pub fn first_peer(&self, group: GroupId) -> Option<Peer> {
         let transport = self.transport()?;
         let node = *transport.replicas(group).first().filter(|node| **node != transport.own_node())?;
         Some(Peer::new(transport, node, group))
@@ -207,9 +206,10 @@ impl Router {
     #[must_use]
     pub fn other_members(&self) -> Vec<(String, Option<Peer>)> {
         let Some((cluster, transport)) = self.cluster().zip(self.transport()) else { return Vec::new() };
-        let reachable = transport.replicas(MAIN);
+        let reachable = transport.replicas(GroupId::MAIN);
         let others = cluster.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
-        let peer = |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node, MAIN));
+        let peer =
+            |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node, GroupId::MAIN));
         others.map(|(name, node)| (name, peer(node))).collect()
     }
 
@@ -370,7 +370,7 @@ impl Router {
         &self,
         call: &C,
         mut here: Option<&Arc<crate::Table>>,
-        group: Option<u32>,
+        group: Option<GroupId>,
         deadline: Deadline,
     ) -> C::Reply {
         let cluster = group.zip(self.transport());

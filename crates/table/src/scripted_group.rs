@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::{
-    Applied, Commit, CommitResult, Group, Holders, Kind, LocalReplica, NewTable, Occupied, Op, OpResult,
-    Precondition, Replica, SchemaChange, Store, StoreError, SystemClock, TableId, TableOptions, TableReplica,
+    Applied, Commit, CommitResult, Group, GroupId, Holders, Kind, LocalReplica, NewTable, Occupied, Op,
+    OpResult, Precondition, Replica, SchemaChange, Store, StoreError, SystemClock, TableId, TableOptions,
+    TableReplica,
 };
 use parking_lot::Mutex;
 
@@ -72,11 +73,11 @@ impl Group for ScriptedGroup {
 }
 
 pub(crate) fn replicated_table() -> (Arc<Table>, Arc<ScriptedGroup>) {
-    table_in(&Catalog::local(Box::new(SystemClock)), 1)
+    table_in(&Catalog::local(Box::new(SystemClock)), GroupId(1))
 }
 
 /// Creates an empty table in a new group.
-pub(crate) fn table_in(catalog: &Catalog, group: u32) -> (Arc<Table>, Arc<ScriptedGroup>) {
+pub(crate) fn table_in(catalog: &Catalog, group: GroupId) -> (Arc<Table>, Arc<ScriptedGroup>) {
     let local = LocalReplica::new(Store::new(catalog.group_store(Box::new(SystemClock))));
     let replica = Arc::new(ScriptedGroup { local, barrier: Mutex::new(Ok(())), meanwhile: Mutex::default() });
     let table = TableId::of_group(group, 100);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver};
 use mnemon_platform::spawn_blocking;
+use mnemon_store::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::PAUSE;
@@ -22,7 +23,7 @@ impl GroupController {
     pub(super) async fn hand_writes_over(
         &self,
         route: &Route,
-        group: u32,
+        group: GroupId,
         id: u64,
         replica: &Arc<EventualReplica>,
     ) {

@@ -5,13 +5,12 @@
 use std::time::Duration;
 
 use mnemon_links::NodeId;
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::EventualPartition;
 use tokio::time::{Instant, sleep};
 
 use super::PAUSE;
 use super::replication::Remote;
-use crate::network::group_links::MAIN;
 use crate::network::wire::{PartitionRequest, Reply};
 use crate::replicas::groups::GroupController;
 
@@ -22,7 +21,7 @@ impl GroupController {
     /// Places a partition on exactly `nodes`. Does not wait for nodes for which `is_lost` returns true.
     pub(crate) async fn move_eventual(
         &self,
-        group: u32,
+        group: GroupId,
         nodes: &[String],
         is_lost: impl Fn(NodeId) -> bool,
     ) -> Result<(), String> {
@@ -51,7 +50,7 @@ impl GroupController {
             }
         }
         // Another node may have become leader and chosen a different placement.
-        let main = self.copies.get(MAIN).ok_or("this node is stopping")?.member;
+        let main = self.copies.get(GroupId::MAIN).ok_or("this node is stopping")?.member;
         main.read().await.map_err(|cause| cause.to_string())?;
         if main.leader() != Some(main.membership().member) || current()?.replicas != between.replicas {
             return Err("another node has taken over the move".to_owned());
@@ -71,7 +70,7 @@ impl GroupController {
             .map_err(|cause| cause.to_string())
     }
 
-    async fn has_rows(&self, group: u32, replica: &Remote, of: &[Remote]) -> bool {
+    async fn has_rows(&self, group: GroupId, replica: &Remote, of: &[Remote]) -> bool {
         let of = of.iter().map(|other| other.id).collect();
         let request = PartitionRequest::HasRows { group, id: replica.id, of };
         matches!(request.send(self, replica.node, LOAD_WITHIN).await, Some(Reply::Taken))

@@ -19,7 +19,7 @@ use mnemon_eventual::{EventualReplica, HandOver};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
-use mnemon_store::Group;
+use mnemon_store::{Group, GroupId};
 use mnemon_table::{Catalog, EventualPartition, PartitionReplica, TableError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -120,7 +120,7 @@ impl EventualReplicas {
         serving.map(|((_, id), own)| (*id, unloaded(own))).collect()
     }
 
-    fn has_several_replicas_of(&self, group: u32) -> bool {
+    fn has_several_replicas_of(&self, group: GroupId) -> bool {
         self.partitions.lock().range((group, 0)..=(group, u64::MAX)).count() > 1
     }
 
@@ -146,14 +146,14 @@ impl GroupController {
     }
 
     /// The nodes of a group that is an eventual partition.
-    pub(crate) fn nodes_of_eventual(&self, group: u32) -> Option<Vec<NodeId>> {
+    pub(crate) fn nodes_of_eventual(&self, group: GroupId) -> Option<Vec<NodeId>> {
         let partition = self.catalog.directory().eventual_partition(group)?;
         Some(self.replicas_of(&partition).into_iter().map(|replica| replica.node).collect())
     }
 
     /// The ID of the partition's replica assigned to this node, and the other replicas. Both are empty if the
     /// partition was dropped.
-    pub(super) fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
+    pub(super) fn own_and_others(&self, group: GroupId) -> (Option<u64>, Vec<Remote>) {
         let mut all = self
             .catalog
             .directory()
@@ -165,7 +165,7 @@ impl GroupController {
     }
 
     /// The group and ID of each replica assigned to this node.
-    pub(super) fn assigned_replicas(&self) -> impl Iterator<Item = (u32, u64)> {
+    pub(super) fn assigned_replicas(&self) -> impl Iterator<Item = (GroupId, u64)> {
         let groups = self.catalog.directory().eventual_partitions().into_iter();
         groups.filter_map(|group| Some((group, self.own_and_others(group).0?)))
     }
@@ -197,7 +197,7 @@ impl GroupController {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
         // The replicas that existed before this task restarted. They may no longer be assigned to this node.
-        let mut resumed: Vec<(u32, u64)> = replicas.partitions.lock().keys().copied().collect();
+        let mut resumed: Vec<(GroupId, u64)> = replicas.partitions.lock().keys().copied().collect();
         loop {
             for (group, id) in std::mem::take(&mut resumed).into_iter().chain(self.assigned_replicas()) {
                 if running.insert((group, id)) {
@@ -226,7 +226,7 @@ impl GroupController {
         &self,
         main: &RaftReplica,
         route: Route,
-        group: u32,
+        group: GroupId,
         id: u64,
     ) -> Result<(), TableError> {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());

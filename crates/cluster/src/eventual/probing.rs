@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::GroupId;
 
 use super::partitions::ServingReplicas;
 use crate::network::wire::{PartitionRequest, Reply, decode};
@@ -60,7 +60,7 @@ impl GroupController {
     pub(crate) fn unloaded_eventual_tables(&self) -> Vec<String> {
         let Some(replicas) = self.eventual.get() else { return Vec::new() };
         let (serving, members) = (replicas.serving(), self.peers.members.all());
-        let is_unloaded = |(group, id): &(u32, u64)| {
+        let is_unloaded = |(group, id): &(GroupId, u64)| {
             let others = self.own_and_others(*group).1;
             serving.get(id).is_some_and(|unloaded| {
                 !others.is_empty() && others.iter().all(|other| unloaded.contains(&other.id))
@@ -73,7 +73,7 @@ impl GroupController {
             !replicas.everywhere.has_loaded_from(*number) && !self.peers.can_reach(*node)
         };
         if !members.is_empty() && members.iter().all(is_absent) {
-            tables.extend(self.catalog.directory().tables_of_group(EVENTUAL_GROUP));
+            tables.extend(self.catalog.directory().tables_of_group(GroupId::EVENTUAL));
         }
         tables
     }

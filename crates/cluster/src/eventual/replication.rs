@@ -7,6 +7,7 @@ use std::time::Duration;
 use mnemon_eventual::{BatchOutcome, EventualReplica};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
+use mnemon_store::GroupId;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -40,7 +41,7 @@ pub(super) struct Route {
     pub(super) peers: Arc<Peers>,
     pub(super) replicas: SharedReplicas,
     /// The partition's group and this replica's ID, or `None` for the unpartitioned tables.
-    pub(super) partition: Option<(u32, u64)>,
+    pub(super) partition: Option<(GroupId, u64)>,
     /// Delays a restart of replication until this route's tasks have ended, so that no peer has two senders.
     pub(super) turn: Arc<OwnedMutexGuard<()>>,
 }

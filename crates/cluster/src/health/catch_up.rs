@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use mnemon_api::Alarm;
 use mnemon_replica::{Obstacle, Placed, Shortage};
+use mnemon_store::GroupId;
 
 use super::Health;
 use super::conditions::table_list;
-use crate::network::group_links::MAIN;
 use crate::replicas::losses::whole_tables;
 
 /// The most causes that one alarm lists.
@@ -18,7 +18,7 @@ impl Health {
     pub(super) fn catch_up_alarms(&self) -> Vec<Alarm> {
         let own = self.copies.names_of(&[self.peers.own().0]).concat();
         // For each node and cause, its remedy and the groups.
-        let mut nodes = BTreeMap::<String, BTreeMap<String, (String, Vec<u32>)>>::new();
+        let mut nodes = BTreeMap::<String, BTreeMap<String, (String, Vec<GroupId>)>>::new();
         let mut add = |node: &str, obstacle: &Obstacle, group| {
             let (cause, cure) = describe(obstacle, node, &own);
             nodes
@@ -37,14 +37,14 @@ impl Health {
                 }
             }
         }
-        let placed = self.copies.get(MAIN).map(|main| main.member.groups());
+        let placed = self.copies.get(GroupId::MAIN).map(|main| main.member.groups());
         for group in self.copies.failed.without_space.lock().clone() {
             let is_here = |of: &Placed| of.nodes.contains(&self.peers.own().0);
             if placed.as_ref().is_some_and(|placed| placed.borrow().get(&group).is_some_and(is_here)) {
                 add(&own, &Obstacle::Shortage(Shortage::Space(None)), group);
             }
         }
-        let alarm = |(node, causes): (String, BTreeMap<String, (String, Vec<u32>)>)| {
+        let alarm = |(node, causes): (String, BTreeMap<String, (String, Vec<GroupId>)>)| {
             let (mut texts, mut cures) = (Vec::new(), Vec::new());
             for (cause, (cure, groups)) in causes.into_iter().take(MAX_CAUSES) {
                 texts.push(format!("{node} cannot catch up on {}: {cause}", self.contents_of(&groups)));
@@ -57,10 +57,10 @@ impl Health {
         nodes.into_iter().map(alarm).collect()
     }
 
-    fn contents_of(&self, groups: &[u32]) -> String {
+    fn contents_of(&self, groups: &[GroupId]) -> String {
         let parts = groups.iter().flat_map(|group| self.catalog.directory().tables_of_group(*group));
         let mut names = Vec::from_iter(whole_tables(&self.catalog, parts));
-        if groups.contains(&MAIN) {
+        if groups.contains(&GroupId::MAIN) {
             names.insert(0, "the main group (the cluster's metadata and the tables on all nodes)".to_owned());
         } else if names.is_empty() {
             names.extend(groups.iter().map(|group| format!("group {group}")));

@@ -12,12 +12,12 @@ use mnemon_api::{Alarm, Severity};
 use mnemon_control::FormatLevel;
 use mnemon_disc::volume;
 use mnemon_replica::{Member, RaftReplica};
+use mnemon_store::GroupId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Health;
 use super::conditions::table_list;
-use crate::network::group_links::MAIN;
 use crate::network::wire::{DamageReport, Holding, Request};
 
 pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const LEADER_WITHIN: Duration = Duration::from_secs(8);
 impl DamageReport {
     /// The report of a replica whose group has had no leader for this long.
     pub(crate) fn new(
-        (group, cause): (u32, String),
+        (group, cause): (GroupId, String),
         intact: Vec<String>,
         absent: Vec<String>,
         leaderless: Option<Duration>,
@@ -68,9 +68,9 @@ impl DamageReport {
 #[derive(Default)]
 pub(crate) struct DamageReports {
     /// By group and node name, each with the time of its arrival.
-    reports: Mutex<BTreeMap<(u32, String), (DamageReport, Instant)>>,
+    reports: Mutex<BTreeMap<(GroupId, String), (DamageReport, Instant)>>,
     /// For each replica that this node has replaced: its group, the damage, and its old files.
-    replaced: Mutex<Vec<(u32, String, KeptFiles)>>,
+    replaced: Mutex<Vec<(GroupId, String, KeptFiles)>>,
 }
 
 /// Where the files of a replaced replica are.
@@ -102,7 +102,7 @@ impl DamageReports {
         reports.retain(|_, (_, at)| at.elapsed() < REPORT_FOR);
         if report.is_blocked && reports.get(&key).is_none_or(|(known, _)| *known != report) {
             tracing::error!(
-                group = report.group,
+                group = report.group.0,
                 node,
                 cause = report.cause,
                 advice = report.advice(),
@@ -113,7 +113,7 @@ impl DamageReports {
     }
 
     /// Records that this node's replica is being copied again, so its group has a leader.
-    pub(crate) fn record_replacement(&self, (group, cause): (u32, String), kept: Option<KeptFiles>) {
+    pub(crate) fn record_replacement(&self, (group, cause): (GroupId, String), kept: Option<KeptFiles>) {
         self.reports.lock().retain(|(damaged, _), _| *damaged != group);
         self.replaced.lock().extend(kept.map(|kept| (group, cause, kept)));
     }
@@ -125,12 +125,12 @@ impl DamageReports {
         valid.map(|((_, node), (report, _))| (node.clone(), report.clone())).collect()
     }
 
-    pub(crate) fn has(&self, group: u32, node: &str) -> bool {
+    pub(crate) fn has(&self, group: GroupId, node: &str) -> bool {
         self.all().iter().any(|(known, report)| report.group == group && known == node)
     }
 
     /// Names the damaged files of a blocked group, and says how to continue.
-    pub(crate) fn describe(&self, group: u32) -> Option<String> {
+    pub(crate) fn describe(&self, group: GroupId) -> Option<String> {
         let mut reports = self.all();
         reports.retain(|(_, report)| report.group == group);
         let advice = reports.iter().find(|(_, report)| report.is_blocked)?.1.advice();
@@ -140,7 +140,7 @@ impl DamageReports {
     }
 
     /// The description of each group that stays unavailable until an operator acts.
-    pub(crate) fn blocked_groups(&self) -> BTreeMap<u32, String> {
+    pub(crate) fn blocked_groups(&self) -> BTreeMap<GroupId, String> {
         let blocked =
             self.all().into_iter().filter(|(_, report)| report.is_blocked && report.absent.is_empty());
         blocked.filter_map(|(_, report)| Some((report.group, self.describe(report.group)?))).collect()
@@ -150,7 +150,7 @@ impl DamageReports {
 impl Health {
     /// Reports this node's damaged replicas of data groups, until the node stops.
     pub(crate) async fn report_damage(self, main: Arc<RaftReplica>) {
-        let (mut leaderless_since, mut sent) = (BTreeMap::new(), BTreeMap::<u32, DamageReport>::new());
+        let (mut leaderless_since, mut sent) = (BTreeMap::new(), BTreeMap::<GroupId, DamageReport>::new());
         loop {
             sleep(REPORT_EVERY).await;
             let damaged = self.copies.failed.damaged();
@@ -190,7 +190,7 @@ impl Health {
     fn classify(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         mut holdings: Vec<(&Member, &Option<Holding>)>,
     ) -> (Vec<String>, Vec<String>) {
         let placed = main.groups().borrow().get(&group).cloned().unwrap_or_default();
@@ -207,10 +207,11 @@ impl Health {
     /// so the others raise that one too.
     pub(super) fn damage_alarms(&self) -> Vec<Alarm> {
         let own = self.peers.links().name();
-        let has_leader = self.copies.get(MAIN).is_some_and(|main| main.member.leader().is_some());
+        let has_leader = self.copies.get(GroupId::MAIN).is_some_and(|main| main.member.leader().is_some());
         let mut reports = self.peers.damage.all();
-        reports
-            .retain(|(node, report)| node == own || report.group == MAIN && report.is_blocked && !has_leader);
+        reports.retain(|(node, report)| {
+            node == own || report.group == GroupId::MAIN && report.is_blocked && !has_leader
+        });
         let mut alarms = Vec::from_iter(reports.iter().map(|(node, report)| self.damage_alarm(node, report)));
         let mut replaced = self.peers.damage.replaced.lock();
         replaced.retain(|(.., kept)| kept.exist());
@@ -230,9 +231,9 @@ impl Health {
         alarms
     }
 
-    fn describe_replica(&self, node: &str, group: u32) -> String {
+    fn describe_replica(&self, node: &str, group: GroupId) -> String {
         match group {
-            MAIN => format!("{node}'s replica of the main group"),
+            GroupId::MAIN => format!("{node}'s replica of the main group"),
             _ => format!(
                 "{node}'s replica of {}",
                 table_list(&self.catalog.directory().tables_of_group(group))
@@ -272,7 +273,7 @@ mod tests {
     fn report(intact: &[&str], absent: &[&str], leaderless_s: u64) -> DamageReport {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let leaderless = Some(Duration::from_secs(leaderless_s));
-        DamageReport::new((1, "a.ckp".to_owned()), names(intact), names(absent), leaderless)
+        DamageReport::new((GroupId(1), "a.ckp".to_owned()), names(intact), names(absent), leaderless)
     }
 
     #[tokio::test]
@@ -280,7 +281,10 @@ mod tests {
         let blocked = |report| {
             let reports = DamageReports::default();
             reports.record("n3", report);
-            (reports.describe(1).is_some(), reports.blocked_groups().remove(&1).unwrap_or_default())
+            (
+                reports.describe(GroupId(1)).is_some(),
+                reports.blocked_groups().remove(&GroupId(1)).unwrap_or_default(),
+            )
         };
         assert_eq!(blocked(report(&["n1"], &[], 1)), (false, String::new()));
         assert_eq!(blocked(report(&["n1"], &["n2"], 9)), (true, String::new()));

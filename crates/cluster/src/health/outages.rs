@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use mnemon_api::{Alarm, Severity};
 use mnemon_replica::{Placed, RaftReplica};
+use mnemon_store::GroupId;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::Health;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -90,7 +91,7 @@ impl Health {
     }
 
     /// The applied index of each group that this node leads, and that has writes to apply.
-    fn backlogs(&self) -> BTreeMap<u32, u64> {
+    fn backlogs(&self) -> BTreeMap<GroupId, u64> {
         let mut copies = self.copies.all();
         copies.retain(|GroupCopy { member, .. }| {
             member.leader() == Some(member.membership().member) && member.has_backlog()
@@ -99,7 +100,7 @@ impl Health {
     }
 
     /// The groups without a leader, and the eventual partitions without a reachable node.
-    async fn find_outages(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
+    async fn find_outages(&self, main: &RaftReplica) -> BTreeMap<GroupId, Outage> {
         let mut groups = self.failing_groups(main).await;
         for group in self.catalog.directory().eventual_partitions() {
             if let Some(nodes) = self.controller.nodes_of_eventual(group)
@@ -111,7 +112,7 @@ impl Health {
         }
         if main.leader().is_none() {
             groups.insert(
-                MAIN,
+                GroupId::MAIN,
                 Outage::on(self.copies.members().into_iter().map(|member| member.name).collect()),
             );
         }
@@ -119,7 +120,7 @@ impl Health {
     }
 
     /// One alarm for each table that has rows in these groups, or a partition without a group.
-    fn alarms_for(&self, groups: &BTreeMap<u32, Outage>) -> Vec<Alarm> {
+    fn alarms_for(&self, groups: &BTreeMap<GroupId, Outage>) -> Vec<Alarm> {
         let mut alarms = Vec::new();
         for (group, outage) in groups {
             alarms.extend(self.whole_tables(*group).iter().map(|table| outage.alarm(table, table)));
@@ -136,13 +137,13 @@ impl Health {
     }
 
     /// The unpartitioned tables of a group.
-    fn whole_tables(&self, group: u32) -> Vec<String> {
-        if group == MAIN {
+    fn whole_tables(&self, group: GroupId) -> Vec<String> {
+        if group == GroupId::MAIN {
             let is_in_main = |name: &String| {
                 self.catalog.directory().replica(name).is_ok_and(|table| {
                     // All sixteen databases exist, but few are used.
                     let is_unused = table.is_database() && name != "db0" && table.recent_info().size == 0;
-                    table.id().slot() == Some(MAIN) && !is_unused
+                    table.id().is_in(GroupId::MAIN) && !is_unused
                 })
             };
             return self.catalog.directory().shared_names().into_iter().filter(is_in_main).collect();
@@ -152,10 +153,10 @@ impl Health {
     }
 
     /// The strong data groups that have tables and no leader.
-    async fn failing_groups(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
+    async fn failing_groups(&self, main: &RaftReplica) -> BTreeMap<GroupId, Outage> {
         let mut groups = main.groups().borrow().clone();
         groups.retain(|group, _| !self.catalog.directory().tables_of_group(*group).is_empty());
-        let check = |(group, placed): (u32, Placed)| {
+        let check = |(group, placed): (GroupId, Placed)| {
             let this = self.clone();
             async move {
                 let is_usable = !placed.nodes.is_empty() && this.controller.has_leader(group, &placed).await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use mnemon_api::Alarm;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -27,7 +27,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(1);
 const SOURCE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The groups whose replicas are missing, and whether the node waits for each.
-pub(crate) type MissingReplicas = watch::Sender<BTreeMap<u32, bool>>;
+pub(crate) type MissingReplicas = watch::Sender<BTreeMap<GroupId, bool>>;
 
 impl Health {
     /// Waits until this node has every replica that has a source.
@@ -87,7 +87,7 @@ impl Health {
     /// Tracks the replicas that [`Self::caught_up`] has listed until they are complete.
     pub(crate) async fn track_missing_replicas(self, main: Arc<RaftReplica>) {
         let mut missing = self.missing.subscribe();
-        let groups: Vec<u32> = match missing.wait_for(|missing| !missing.is_empty()).await {
+        let groups: Vec<GroupId> = match missing.wait_for(|missing| !missing.is_empty()).await {
             Ok(missing) => missing.keys().copied().collect(),
             Err(_) => return,
         };
@@ -95,7 +95,7 @@ impl Health {
         tasks.collect::<JoinSet<()>>().join_all().await;
     }
 
-    async fn track_replica(self, main: Arc<RaftReplica>, group: u32) {
+    async fn track_replica(self, main: Arc<RaftReplica>, group: GroupId) {
         let (mut probed_at, mut source_at, mut was_awaited) = (Instant::now(), Instant::now(), true);
         loop {
             let placed = main.groups().borrow().get(&group).cloned();
@@ -115,7 +115,7 @@ impl Health {
                 if std::mem::replace(&mut was_awaited, is_awaited) && !is_awaited {
                     let tables = self.catalog.directory().tables_of_group(group).join(", ");
                     tracing::warn!(
-                        group,
+                        group = group.0,
                         tables,
                         "no other node can send these tables; this node starts serving without its \
                          replicas of them"
@@ -130,7 +130,7 @@ impl Health {
 
     /// Whether the node can stop waiting for this replica: it has all committed entries, and its final
     /// role. Also true for a failed disk replica, which is not loaded again.
-    async fn has_finished_loading(&self, group: u32, placed: &Placed) -> bool {
+    async fn has_finished_loading(&self, group: GroupId, placed: &Placed) -> bool {
         if self.copies.unreadable.read().contains(&group) {
             return true;
         }
@@ -152,7 +152,7 @@ impl Health {
 
     /// Whether the group has a leader that can send the rows, is able to recover without help, or has a node that
     /// only other members reach.
-    async fn has_source(&self, group: u32, placed: &Placed) -> bool {
+    async fn has_source(&self, group: GroupId, placed: &Placed) -> bool {
         let mut holders = placed.registry.replicas.values().map(|replica| NodeId(replica.node));
         placed.is_in_ram() && holders.all(|node| self.peers.can_reach(node))
             || self.controller.has_leader(group, placed).await

@@ -7,9 +7,9 @@ use mnemon_api::{Lag, Replication};
 use mnemon_control::JobLog as _;
 use mnemon_disc::log::LogStatistics;
 use mnemon_replica::RaftReplica;
+use mnemon_store::GroupId;
 
 use super::status::ClusterStatus;
-use crate::network::group_links::MAIN;
 
 /// The sums of the counters of several replicas.
 #[derive(Clone, Default)]
@@ -42,7 +42,7 @@ impl ClusterStatus {
         let mut lags = BTreeMap::new();
         for copy in self.copies.all() {
             let (replica, leader) = (&copy.member, copy.member.leader());
-            if copy.links.group() == MAIN {
+            if copy.links.group() == GroupId::MAIN {
                 let jobs = replica.jobs();
                 let jobs = jobs.borrow();
                 (report.jobs, report.jobs_submitted) = (jobs.unfinished().count() as u64, jobs.submitted());

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use mnemon_links::ClusterError;
+use mnemon_store::GroupId;
 
 use super::joining::ANSWER_WITHIN;
 use crate::network::discovering::{is_address, resolved};
-use crate::network::group_links::MAIN;
 use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::replicas::groups::GroupController;
@@ -45,7 +45,7 @@ pub(crate) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
 impl GroupController {
     /// Waits until the cluster has admitted the nodes that start together. They may have left again since.
     pub(crate) async fn founders_joined(&self) {
-        let Some((main, founders)) = self.copies.get(MAIN).zip(self.founders) else { return };
+        let Some((main, founders)) = self.copies.get(GroupId::MAIN).zip(self.founders) else { return };
         // Members are numbered from 1, in the order in which they join.
         let (last, mut status) = (founders as u64, main.member.status());
         tokio::select! {

@@ -13,7 +13,7 @@ use mnemon_replica::{
     GroupClock, GroupDirectory, GroupError, KnownDamage, Member, Membership, Opening, RaftReplica, Setup,
     Timing,
 };
-use mnemon_store::{Replica as _, Store};
+use mnemon_store::{GroupId, Replica as _, Store};
 use mnemon_table::schema::Placement;
 use mnemon_table::{Catalog, TableError};
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ use crate::eventual::EventualReplicas;
 use crate::health::Health;
 use crate::network::addresses::Announcer;
 use crate::network::discovering::{Resolved, resolved};
-use crate::network::group_links::{GroupCopy, GroupLinks, MAIN};
+use crate::network::group_links::{GroupCopy, GroupLinks};
 use crate::network::peers::Peers;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::replicas::groups::GroupController;
@@ -279,7 +279,7 @@ impl Entering {
                             self.write_when_possible(|| directory.join(membership, &members, store)).await?;
                             tracing::info!(
                                 node = self.name,
-                                group = MAIN,
+                                group = GroupId::MAIN.0,
                                 member = number,
                                 by = peer.name,
                                 "this node has joined the cluster"
@@ -312,7 +312,7 @@ impl Entering {
     ) -> Result<Result<(Opening, Arc<GroupLinks>), String>, String> {
         // The seed must be final before the store of any replica is created.
         self.catalog.set_group_hash_seed(seed);
-        let links = Arc::new(GroupLinks::new(&self.peers, MAIN));
+        let links = Arc::new(GroupLinks::new(&self.peers, GroupId::MAIN));
         let setup = Setup {
             store: self.empty_store(clock),
             links: links.clone(),
@@ -334,7 +334,10 @@ impl Entering {
     ) -> Result<(), String> {
         let Self { peers, catalog, .. } = self;
         let member = opening.member().clone();
-        debug_assert!(self.controller.copies.get(MAIN).is_none(), "the node enters its cluster twice");
+        debug_assert!(
+            self.controller.copies.get(GroupId::MAIN).is_none(),
+            "the node enters its cluster twice"
+        );
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
         catalog.write_directory().add_group(member.clone());

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
 use mnemon_replica::Placed;
+use mnemon_store::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::stopping::has_majority;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::Duty;
 use crate::replicas::groups::{CHECK_INTERVAL, GroupController};
 
@@ -21,7 +21,7 @@ const RETURN_WITHIN: Duration = Duration::from_secs(10);
 impl GroupController {
     /// Waits until other nodes have the rows, or cannot be expected to get them.
     pub(super) async fn outlast_last_copies(&self) {
-        let Some(main) = self.copies.get(MAIN).map(|copy| copy.member) else { return };
+        let Some(main) = self.copies.get(GroupId::MAIN).map(|copy| copy.member) else { return };
         let (peers, began, mut has_logged) = (&self.peers, Instant::now(), false);
         loop {
             let is_awaited = |node: &NodeId| {
@@ -50,7 +50,7 @@ impl GroupController {
     }
 
     /// The other nodes of a RAM group with tables, if this node has its rows and none of them has.
-    async fn nodes_without_rows(&self, group: u32, placed: &Placed) -> Vec<NodeId> {
+    async fn nodes_without_rows(&self, group: GroupId, placed: &Placed) -> Vec<NodeId> {
         let has_rows = self.copies.get(group).is_some_and(|copy| !copy.member.awaits_first_snapshot());
         if !placed.is_in_ram() || !has_rows || self.catalog.directory().tables_of_group(group).is_empty() {
             return Vec::new();

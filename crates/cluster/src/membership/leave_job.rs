@@ -12,14 +12,13 @@ use futures_util::future::FusedFuture as _;
 use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_control::{AttemptId, Job, JobChange, JobLog, JobReply, JobSpec, Jobs, Verdict, run_attempt};
 use mnemon_links::NodeId;
-use mnemon_store::{Replica as _, SchemaJob, StoreError};
+use mnemon_store::{GroupId, Replica as _, SchemaJob, StoreError};
 use mnemon_table::TableError;
 use tokio::time::sleep;
 
 use super::State;
 use super::leaving::{POLL_INTERVAL, not_committed, refused, unconfirmed_removal};
 use crate::health::status::ClusterStatus;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::{Goal, Phase, Reason};
 use crate::replicas::groups::GroupController;
 
@@ -43,7 +42,10 @@ impl GroupController {
     pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
         node == self.peers.own() && self.peers.states.is_leaving()
             || self.peers.current_state(node).is_some_and(|state| state.phase.is_leaving())
-            || self.copies.get(MAIN).is_some_and(|main| has_leave_job(&main.member.jobs().borrow(), node))
+            || self
+                .copies
+                .get(GroupId::MAIN)
+                .is_some_and(|main| has_leave_job(&main.member.jobs().borrow(), node))
     }
 }
 

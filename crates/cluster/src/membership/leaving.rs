@@ -8,14 +8,13 @@ use futures_util::future::BoxFuture;
 use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, Placed, RaftReplica, Status};
-use mnemon_store::{SchemaJob, StoreError};
+use mnemon_store::{GroupId, SchemaJob, StoreError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{State, announce, changes};
 use crate::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
 use crate::health::status::ClusterStatus;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::{Goal, Phase, Reason};
 use crate::network::peers::Peers;
 use crate::network::state_exchange::Hold;
@@ -179,7 +178,7 @@ impl ClusterStatus {
         while Instant::now() < until {
             let now = member.status().borrow().clone();
             check_not_last(&now, own)?;
-            if let Some(main) = self.copies.get(MAIN) {
+            if let Some(main) = self.copies.get(GroupId::MAIN) {
                 hand_over(&main).await;
             }
             // A voter may have died since the first check, or too recently for that check to notice.
@@ -190,7 +189,9 @@ impl ClusterStatus {
                 disconnecting = Some(self.peers.enter(Phase::Disconnecting(Goal::Leave)).await);
             }
             debug_assert!(replicas.may_request_removal(), "eventual writes could be lost with this node");
-            match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
+            match ask_any(&self.peers, &now, own, &Request::Remove { group: GroupId::MAIN, number: own })
+                .await
+            {
                 Some(Reply::Gone) => {
                     handed_over.finish();
                     disconnecting.into_iter().for_each(Hold::keep);
@@ -262,7 +263,7 @@ impl ClusterStatus {
         let until = Instant::now() + DRAIN_TIMEOUT;
         loop {
             let placed = main.groups().borrow().clone();
-            let is_awaited = |group: u32| {
+            let is_awaited = |group: GroupId| {
                 placed.get(&group).is_some_and(|placed| {
                     placed.relies_on(own) || !placed.nodes.is_empty() && self.copies.has_directory(group)
                 })
@@ -322,7 +323,7 @@ impl ClusterStatus {
                 format!("node {name:?} is running; run `mnemon ctl leave` on it to remove it cleanly");
             return Err(refused("RUNNING", message));
         }
-        let Some(main) = self.copies.get(MAIN) else {
+        let Some(main) = self.copies.get(GroupId::MAIN) else {
             return Err(refused("NOQUORUM", "this node is stopping"));
         };
         record_unconfirmed_writes(&member, &self.catalog)
@@ -396,7 +397,7 @@ pub(crate) async fn notice_removal(
         }
         let (now, number) = (member.status().borrow().clone(), member.membership().member);
         if let Some(Reply::Gone) =
-            ask_any(&peers, &now, number, &Request::IsMember { group: MAIN, number }).await
+            ask_any(&peers, &now, number, &Request::IsMember { group: GroupId::MAIN, number }).await
         {
             if let Some(replicas) = controller.eventual.get() {
                 hand_over_after_removal(&peers, replicas, &now.members).await;

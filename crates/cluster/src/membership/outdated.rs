@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
-use mnemon_store::Store;
+use mnemon_store::{GroupId, Store};
 
 use super::joining::{Entering, blocking};
 use super::rejoining::{FormerCluster, REJOIN};
@@ -21,7 +21,6 @@ use super::standing::{REPLY_WITHIN, confirm_directory};
 use super::{State, announce};
 use crate::health::conditions::table_list;
 use crate::health::status::ClusterStatus;
-use crate::network::group_links::MAIN;
 use crate::network::wire::{Reply, Request, Standing, decode, encode};
 
 /// The file that marks a member's directory as unusable, and names the cluster to rejoin.
@@ -60,7 +59,7 @@ impl Entering {
 
     /// Whether a member confirms the removal of this node's member ID.
     async fn was_removed(&self, number: u64, standings: &[Standing]) -> bool {
-        let request = encode(&Request::IsMember { group: MAIN, number });
+        let request = encode(&Request::IsMember { group: GroupId::MAIN, number });
         for address in standings.last().map_or(&[][..], |standing| &standing.addresses) {
             let reply = self.peers.links().call_address(address, request.clone(), REPLY_WITHIN).await;
             match reply.ok().and_then(|(_, reply)| decode(&reply)) {

@@ -19,7 +19,7 @@ use mnemon_control::FormatLevel;
 use mnemon_disc::{DiscError, random_uuid, volume};
 use mnemon_links::ClusterError;
 use mnemon_replica::{GroupDirectory, GroupError, Member, Membership, RaftReplica};
-use mnemon_store::{Replica as _, Store};
+use mnemon_store::{GroupId, Replica as _, Store};
 use tokio::time::{Instant, sleep};
 
 use super::joining::{ANSWER_WITHIN, Entering, blocking};
@@ -29,7 +29,6 @@ use super::standing::REPLY_WITHIN;
 use crate::error::Error;
 use crate::health::damage::{KeptFiles, REPORT_EVERY};
 use crate::network::discovering::resolved;
-use crate::network::group_links::MAIN;
 use crate::network::wire::{DamageReport, Reply, Request, Standing, decode, encode};
 
 /// The file that marks the main group's replica as unusable, whatever the state of its files.
@@ -134,17 +133,18 @@ impl Entering {
             "this node's replica of the main group is damaged; it must be copied from the other nodes"
         );
         let (mut report, began) =
-            (DamageReport::new((MAIN, cause.clone()), vec![], vec![], None), Instant::now());
+            (DamageReport::new((GroupId::MAIN, cause.clone()), vec![], vec![], None), Instant::now());
         loop {
             self.peers.damage.record(&self.name, report.clone());
             let (contacts, silent) = self.contact_members(&mut addresses, &report).await;
             let is_leader =
                 |of: &&Contact| of.standing.as_ref().is_some_and(|of| of.footprint.is_from_leader);
-            let (leader, damage) = (contacts.iter().find(is_leader), (MAIN, cause.clone()));
+            let (leader, damage) = (contacts.iter().find(is_leader), (GroupId::MAIN, cause.clone()));
             let intact = contacts.iter().filter(|of| of.standing.is_some());
             let intact = BTreeSet::from_iter(intact.map(|of| of.name.clone()));
-            let starting =
-                contacts.iter().filter(|of| of.standing.is_none() && !self.peers.damage.has(MAIN, &of.name));
+            let starting = contacts
+                .iter()
+                .filter(|of| of.standing.is_none() && !self.peers.damage.has(GroupId::MAIN, &of.name));
             let absent = silent.into_iter().chain(starting.map(|of| of.name.clone())).collect();
             let leaderless = leader.is_none().then(|| began.elapsed());
             report = DamageReport::new(damage.clone(), intact.into_iter().collect(), absent, leaderless);

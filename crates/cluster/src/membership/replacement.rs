@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use mnemon_links::NodeId;
 use mnemon_replica::Placed;
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::Catalog;
 
 use crate::health::conditions::table_list;
@@ -56,7 +56,7 @@ pub(super) async fn check_dispensable(
 }
 
 /// Whether any replica of a group completes a consistent read.
-async fn has_quorum(peers: &Peers, copies: &Copies, group: u32, placed: &Placed) -> bool {
+async fn has_quorum(peers: &Peers, copies: &Copies, group: GroupId, placed: &Placed) -> bool {
     let mut reads = FuturesUnordered::new();
     for node in placed.nodes.iter().chain(&placed.sources) {
         reads.push(can_read(peers, copies, group, NodeId(*node)));
@@ -69,7 +69,7 @@ async fn has_quorum(peers: &Peers, copies: &Copies, group: u32, placed: &Placed)
     false
 }
 
-async fn can_read(peers: &Peers, copies: &Copies, group: u32, node: NodeId) -> bool {
+async fn can_read(peers: &Peers, copies: &Copies, group: GroupId, node: NodeId) -> bool {
     if node == peers.own() {
         let Some(copy) = copies.get(group) else { return false };
         return matches!(tokio::time::timeout(READ_WITHIN, copy.member.read()).await, Ok(Ok(())));

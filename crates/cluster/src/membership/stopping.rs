@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::{RaftReplica, VOTERS_MAX};
+use mnemon_store::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::State;
 use crate::eventual::EventualReplicas;
 use crate::health::status::ClusterStatus;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::{Goal, Phase};
 use crate::replicas::failover::hand_over;
 use crate::replicas::groups::GroupController;
@@ -74,8 +74,8 @@ impl ClusterStatus {
 impl GroupController {
     /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
     fn single_copy_partition_count(&self) -> Option<usize> {
-        let groups = self.copies.get(MAIN)?.member.groups();
-        let is_only_in_own_ram = |group: &u32| {
+        let groups = self.copies.get(GroupId::MAIN)?.member.groups();
+        let is_only_in_own_ram = |group: &GroupId| {
             groups
                 .borrow()
                 .get(group)
@@ -102,16 +102,16 @@ impl GroupController {
     }
 
     pub(crate) fn is_any_group_stopping(&self) -> bool {
-        let Some(main) = self.copies.get(MAIN) else { return false };
+        let Some(main) = self.copies.get(GroupId::MAIN) else { return false };
         let groups = Vec::from_iter(main.member.groups().borrow().keys().copied());
-        groups.into_iter().chain([MAIN]).any(|group| self.is_stopping(group))
+        groups.into_iter().chain([GroupId::MAIN]).any(|group| self.is_stopping(group))
     }
 
     /// Whether a group cannot continue without the nodes that have stopped or are closing.
-    pub(crate) fn is_stopping(&self, group: u32) -> bool {
-        let Some(main) = self.copies.get(MAIN).map(|copy| copy.member) else { return false };
+    pub(crate) fn is_stopping(&self, group: GroupId) -> bool {
+        let Some(main) = self.copies.get(GroupId::MAIN).map(|copy| copy.member) else { return false };
         let stays = |node: &u128| !self.peers.is_going(NodeId(*node));
-        if group == MAIN {
+        if group == GroupId::MAIN {
             return !has_majority(&main, |node| stays(&node.0));
         }
         main.groups().borrow().get(&group).is_some_and(|placed| {
@@ -138,7 +138,8 @@ impl GroupController {
     async fn move_single_copy_partitions(&self) {
         // A new partition is either reserved before this point, and is counted, or `has_placement` refuses it.
         debug_assert!(self.peers.is_stopping(self.peers.own()));
-        let Some((main, mut least)) = self.copies.get(MAIN).zip(self.single_copy_partition_count()) else {
+        let Some((main, mut least)) = self.copies.get(GroupId::MAIN).zip(self.single_copy_partition_count())
+        else {
             return;
         };
         tracing::info!(

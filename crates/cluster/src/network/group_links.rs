@@ -9,6 +9,7 @@ use std::time::Duration;
 use mnemon_control::FormatLevel;
 use mnemon_links::{Class, NodeId};
 use mnemon_replica::{LogMemory, Member, Placed, RaftReplica, SnapshotOffer, Status, TransferError};
+use mnemon_store::GroupId;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -19,8 +20,6 @@ use super::peers::Peers;
 use super::wire::{CONSENSUS, Reply, Request, decode, encode};
 use super::workers::class_of;
 
-/// The main group, which contains every node.
-pub(crate) const MAIN: u32 = 0;
 /// Timeout for transferring one part of a snapshot.
 const PART_WITHIN: Duration = Duration::from_secs(60);
 
@@ -59,12 +58,12 @@ impl MemberMap {
 /// The links between the members of one group.
 pub(crate) struct GroupLinks {
     peers: Arc<Peers>,
-    group: u32,
+    group: GroupId,
     /// This node's own number in the group.
     own: AtomicU64,
     numbers: Arc<MemberMap>,
     /// For a data group, the placement of all groups.
-    placement: Option<watch::Receiver<BTreeMap<u32, Placed>>>,
+    placement: Option<watch::Receiver<BTreeMap<GroupId, Placed>>>,
     /// For a data group, the status of the main group.
     main_status: Option<watch::Receiver<Status>>,
 }
@@ -93,8 +92,8 @@ impl GroupCopy {
 }
 
 impl GroupLinks {
-    pub(crate) fn new(peers: &Arc<Peers>, group: u32) -> Self {
-        let numbers = if group == MAIN { peers.members.clone() } else { Arc::default() };
+    pub(crate) fn new(peers: &Arc<Peers>, group: GroupId) -> Self {
+        let numbers = if group == GroupId::MAIN { peers.members.clone() } else { Arc::default() };
         Self {
             peers: peers.clone(),
             group,
@@ -106,7 +105,7 @@ impl GroupLinks {
     }
 
     /// The links of a data group, whose placement is in the main group.
-    pub(crate) fn of_data_group(main: &GroupCopy, group: u32) -> Self {
+    pub(crate) fn of_data_group(main: &GroupCopy, group: GroupId) -> Self {
         let (placement, main_status) = (Some(main.member.groups()), Some(main.member.status()));
         Self { placement, main_status, ..Self::new(&main.links.peers, group) }
     }
@@ -116,7 +115,7 @@ impl GroupLinks {
         self.own.store(number, Ordering::Relaxed);
     }
 
-    pub(crate) fn group(&self) -> u32 {
+    pub(crate) fn group(&self) -> GroupId {
         self.group
     }
 
@@ -152,7 +151,7 @@ impl GroupLinks {
         if let Some(node) = self.numbers.node_of(to) {
             let own = self.own.load(Ordering::Relaxed);
             // Only a member that joined earlier can have missed this node's admission.
-            if self.group == MAIN
+            if self.group == GroupId::MAIN
                 && to < own
                 && let Some(introduction) = self.peers.introductions.record_sent(to)
             {
@@ -166,14 +165,14 @@ impl GroupLinks {
 }
 
 /// Marks a frame as a Raft message from a member of a group.
-fn append_trailer(frame: &mut Vec<u8>, member: u64, group: u32) {
+fn append_trailer(frame: &mut Vec<u8>, member: u64, group: GroupId) {
     frame.extend_from_slice(&member.to_le_bytes());
-    frame.extend_from_slice(&group.to_le_bytes());
+    frame.extend_from_slice(&group.0.to_le_bytes());
     frame.push(CONSENSUS);
 }
 
 impl mnemon_replica::Links for GroupLinks {
-    fn group(&self) -> u32 {
+    fn group(&self) -> GroupId {
         self.group
     }
 
@@ -249,7 +248,7 @@ impl mnemon_replica::Links for GroupLinks {
             .collect();
         let before = self.numbers.replace(others.clone());
         // Every member of another group is also in the main group, so only the main group updates the peers.
-        if self.group == MAIN {
+        if self.group == GroupId::MAIN {
             self.peers.follow_members(
                 members,
                 before.values().filter(|node| !others.values().any(|known| known == *node)),
@@ -265,7 +264,7 @@ mod tests {
     #[test]
     fn the_encoding_is_pinned() {
         let mut frame = b"frame".to_vec();
-        append_trailer(&mut frame, 2, 3);
+        append_trailer(&mut frame, 2, GroupId(3));
         mnemon_testkit::formats::pin_bytes("raft_trailer", &frame);
     }
 }

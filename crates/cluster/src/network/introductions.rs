@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, Status};
+use mnemon_store::GroupId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::group_links::MAIN;
 use super::peers::Peers;
 use super::wire::{decode, encode};
 use crate::replicas::copies::Copies;
@@ -64,7 +64,9 @@ impl Introductions {
 impl Peers {
     /// Handles an introduction from a node that is not in this node's list of members.
     pub(crate) fn receive_introduction(&self, copies: &Copies, from: NodeId, message: &[u8]) {
-        let Some((main, members)) = copies.get(MAIN).zip(decode::<Vec<Member>>(message)) else { return };
+        let Some((main, members)) = copies.get(GroupId::MAIN).zip(decode::<Vec<Member>>(message)) else {
+            return;
+        };
         let Some(sender) = members.iter().find(|member| member.node == from.0) else { return };
         let status = main.member.status().borrow().clone();
         if has_missed_admission(&status, main.member.membership().member, sender.number, &members) {

@@ -8,8 +8,9 @@
 use std::collections::BTreeSet;
 
 use mnemon_links::NodeId;
+use mnemon_store::GroupId;
 
-use super::group_links::{GroupCopy, MAIN};
+use super::group_links::GroupCopy;
 use super::peers::Peers;
 
 /// The cluster size at which nodes stop forming a full mesh.
@@ -38,7 +39,7 @@ impl Peers {
             let voters = copy.member.status().borrow().voters.clone();
             // The main group contains every node, so only its voters connect, to detect each other's
             // failures.
-            let is_everywhere = copy.links.group() == MAIN;
+            let is_everywhere = copy.links.group() == GroupId::MAIN;
             let is_partner = |number: &u64| !is_everywhere || voters.contains(number);
             if is_partner(&copy.member.membership().member) {
                 let others = copy.links.numbers().all().into_iter();

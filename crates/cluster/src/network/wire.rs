@@ -2,6 +2,7 @@
 
 use mnemon_control::FormatLevel;
 use mnemon_replica::{Footprint, LogSummary, Member, Shortage, SnapshotOffer, Survivors};
+use mnemon_store::GroupId;
 use mnemon_table::RemoteError;
 use mnemon_table::router::Protocol;
 use serde::{Deserialize, Serialize};
@@ -28,25 +29,25 @@ pub(crate) enum Request {
         kept: Vec<(String, Option<u64>)>,
     },
     /// Admit this cluster member to a group, like `Join`.
-    JoinGroup { group: u32, node: Member },
+    JoinGroup { group: GroupId, node: Member },
     /// One part of a group's snapshot.
     Part {
-        group: u32,
+        group: GroupId,
         #[serde(with = "serde_bytes")]
         part: Vec<u8>,
     },
     /// Remove a member from a group.
-    Remove { group: u32, number: u64 },
+    Remove { group: GroupId, number: u64 },
     /// Stop using the local replica, because the receiver is about to be removed from the group.
-    Retire { group: u32 },
+    Retire { group: GroupId },
     /// Apply all entries that the group committed before this request.
-    CatchUp { group: u32 },
+    CatchUp { group: GroupId },
     /// Recover the main group from the receiver's replica.
     Recover(Survivors),
     /// Report whether the receiver is in a cluster.
     Meet,
     /// Report whether `number` is a member of the group.
-    IsMember { group: u32, number: u64 },
+    IsMember { group: GroupId, number: u64 },
     /// Create a table with this schema in one of the receiver's groups.
     #[serde(with = "serde_bytes")]
     CreateTable(Vec<u8>),
@@ -58,7 +59,7 @@ pub(crate) enum Request {
     /// The sender's current address.
     Here(String),
     /// Asks for the state of the node's replica of a group.
-    Probe { group: u32 },
+    Probe { group: GroupId },
     /// Level 18: the sender is about to leave.
     Leaving,
     /// Return the port for Redis Cluster clients.
@@ -75,13 +76,13 @@ pub(crate) enum Request {
     /// Level 18: the sender is about to stop.
     Stopping,
     /// Report what the receiver stores of a disk group.
-    Survey { group: u32 },
+    Survey { group: GroupId },
     /// Record the sender's pub/sub subscriber counts.
     Subscribers(Report),
     /// Report what the receiver knows about the sender, which is about to resume its membership.
     Standing,
     /// Remove the sender's member from a disk group, because its replica is unusable.
-    RemoveSender { group: u32 },
+    RemoveSender { group: GroupId },
     /// Announce the highest format level that the receiver supports.
     FormatLevel,
     /// Level 18: the sender is overloaded.
@@ -91,7 +92,7 @@ pub(crate) enum Request {
     /// Level 18: the sender is running its job to leave.
     LeaveStarted,
     /// Make the sender a learner of a group with two voters, because it is about to stop.
-    DemoteSender { group: u32 },
+    DemoteSender { group: GroupId },
     /// Report whether any of these nodes has a connection to the receiver.
     Hears(Vec<u128>),
     /// Level 18: the sender is about to close its replicas.
@@ -99,7 +100,7 @@ pub(crate) enum Request {
     /// Level 18: the sender's disk has stalled.
     Stalled,
     /// Make the sender the leader of a group, if it has caught up.
-    HandOver { group: u32 },
+    HandOver { group: GroupId },
     /// Return the port for Sentinel clients, with the server's report.
     SentinelReport,
     /// Level 18: the sender is about to close its connections.
@@ -107,20 +108,20 @@ pub(crate) enum Request {
     /// Level 18: the sender withdraws its `Leaving`.
     Staying,
     /// Report whether the receiver has room for a snapshot. Sent from format level 19 on.
-    SnapshotOffer { group: u32, offer: SnapshotOffer },
+    SnapshotOffer { group: GroupId, offer: SnapshotOffer },
     /// The sender's replica is damaged. Sent from format level 19 on.
     Damaged(DamageReport),
     /// Give the member on this node an ID above `after` in the main group. Sent from format level 19 on.
     Renew { node: u128, after: u64 },
     /// An operator lets a data group continue without its damaged replicas. Sent from format level 19 on.
-    GiveUpDamaged { group: u32 },
+    GiveUpDamaged { group: GroupId },
     /// The sender's state. Sent to nodes that accept format level 19.
     State(NodeState),
 }
 
 impl Request {
     /// The group that the request addresses.
-    pub(crate) fn group(&self) -> Option<u32> {
+    pub(crate) fn group(&self) -> Option<GroupId> {
         match self {
             Self::JoinGroup { group, .. }
             | Self::Part { group, .. }
@@ -197,14 +198,14 @@ pub(crate) struct Report {
 pub(crate) enum PartitionRequest {
     /// A message from one replica to another.
     Message {
-        group: u32,
+        group: GroupId,
         from: u64,
         to: u64,
         #[serde(with = "serde_bytes")]
         message: Vec<u8>,
     },
     /// Asks whether replica `id` is serving and has all rows of the replicas `of`.
-    HasRows { group: u32, id: u64, of: Vec<u64> },
+    HasRows { group: GroupId, id: u64, of: Vec<u64> },
     /// Asks for the node's [`ServingReplicas`].
     Serving,
 }
@@ -241,7 +242,7 @@ pub(crate) enum Holding {
 /// A node's damaged replica, and what that node knows about the other replicas of its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DamageReport {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     /// A description of the damage, including the file.
     pub(crate) cause: String,
     /// The nodes whose replicas are running.

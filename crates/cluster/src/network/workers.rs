@@ -11,19 +11,17 @@ use std::time::Duration;
 use mnemon_links::{Class, Links, WORKERS_MAX};
 use mnemon_platform::ThreadRuntime;
 use mnemon_platform::thread::{self, JoinHandle};
-use mnemon_store::group::slot_of;
+use mnemon_store::GroupId;
 use mnemon_store::memory::MemoryBudget;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
-
-use super::group_links::MAIN;
 
 /// How long a stopping worker waits for its blocking work.
 const BLOCKING_WITHIN: Duration = Duration::from_secs(2);
 
 /// The class of a group's log entries and forwarded requests.
-pub(crate) fn class_of(group: u32) -> Class {
-    if group == MAIN { Class::Consensus } else { Class::Data(slot_of(group)) }
+pub(crate) fn class_of(group: GroupId) -> Class {
+    if group == GroupId::MAIN { Class::Consensus } else { Class::Data(group.slot().0) }
 }
 
 /// Dropping this stops the threads.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_control::{AttemptId, JobLog};
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupStorage, Member, Placed};
-use mnemon_store::{Group as _, Replica as _, StoreError};
+use mnemon_store::{Group as _, GroupId, Replica as _, StoreError};
 use mnemon_table::router::{Router, Transport as _};
 use mnemon_table::schema::{Placement, Schema, Storage};
 use mnemon_table::{ClusterView as _, GroupAllocator, GroupPlace, Placing, TableError};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::node_choice::{chosen, group_storage, replica_storage};
 use super::quorum;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::replicas::groups::GroupController;
 
@@ -43,15 +43,15 @@ impl ClusterTables {
         self.controller.copies.members()
     }
 
-    pub(crate) fn placed(&self) -> BTreeMap<u32, Placed> {
-        let main = self.controller.copies.get(MAIN);
+    pub(crate) fn placed(&self) -> BTreeMap<GroupId, Placed> {
+        let main = self.controller.copies.get(GroupId::MAIN);
         main.map(|main| main.member.groups().borrow().clone()).unwrap_or_default()
     }
 
     /// The main group, once this node has its current members and groups. A starting node has none, or outdated ones.
     async fn current_main(&self, table: &str) -> Result<GroupCopy, TableError> {
         let loading = || TableError::Loading { table: table.to_owned(), percent: 0 };
-        let main = self.controller.copies.get(MAIN).ok_or_else(loading)?;
+        let main = self.controller.copies.get(GroupId::MAIN).ok_or_else(loading)?;
         main.member.read().await?;
         Ok(main)
     }
@@ -80,7 +80,7 @@ impl ClusterTables {
         // A group that moves before its founding is recorded would be founded again, without its rows.
         let mut groups = main.groups();
         let is_founded =
-            |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_none_or(|placed| placed.is_founded);
+            |groups: &BTreeMap<GroupId, Placed>| groups.get(&number).is_none_or(|placed| placed.is_founded);
         if timeout(SETTLE_WITHIN, groups.wait_for(is_founded)).await.is_err() {
             let cause =
                 "the first node in the table's placement does not respond; start it, or choose other nodes";
@@ -103,7 +103,7 @@ impl ClusterTables {
     }
 
     /// The reachable nodes of a group, excluding this node.
-    pub(crate) fn reachable(&self, group: u32) -> Vec<NodeId> {
+    pub(crate) fn reachable(&self, group: GroupId) -> Vec<NodeId> {
         self.replicas(group).into_iter().filter(|node| *node != self.own_node()).map(NodeId).collect()
     }
 
@@ -119,7 +119,7 @@ impl ClusterTables {
     }
 
     /// Fails if a group has none of its `new_nodes` any more, as after its return to its sources.
-    fn check_still_moving(&self, group: u32, new_nodes: &[u128]) -> Result<(), StoreError> {
+    fn check_still_moving(&self, group: GroupId, new_nodes: &[u128]) -> Result<(), StoreError> {
         if self.controller.nodes_of(group).unwrap_or_default().iter().any(|node| new_nodes.contains(node)) {
             return Ok(());
         }
@@ -150,7 +150,7 @@ impl ClusterTables {
         None
     }
 
-    pub(crate) fn refusal(&self, group: u32) -> String {
+    pub(crate) fn refusal(&self, group: GroupId) -> String {
         if self.controller.nodes_of(group).is_none() {
             // The table has just been partitioned, or this node has not seen its group yet.
             return "the table is moving to other nodes; retry".to_owned();
@@ -191,7 +191,11 @@ fn outcome_of(reply: &[u8], router: &Router, table: &str) -> Option<Result<(), T
 
 /// Waits for a limited time until all reachable nodes have a replica. Returns this node's replica. Without one,
 /// only a node that is assigned one waits.
-async fn wait_for_replicas(controller: &GroupController, group: u32, placed: &Placed) -> Option<GroupCopy> {
+async fn wait_for_replicas(
+    controller: &GroupController,
+    group: GroupId,
+    placed: &Placed,
+) -> Option<GroupCopy> {
     let (until, nodes) = (Instant::now() + SETTLE_WITHIN, &placed.nodes);
     loop {
         let copy = controller.copies.get(group);
@@ -210,7 +214,7 @@ async fn wait_for_replicas(controller: &GroupController, group: u32, placed: &Pl
 
 impl GroupAllocator for ClusterTables {
     fn store_default_copies(&self, placement: &Placement) -> Placing<()> {
-        let (main, placement) = (self.controller.copies.get(MAIN), placement.to_string());
+        let (main, placement) = (self.controller.copies.get(GroupId::MAIN), placement.to_string());
         Box::pin(async move {
             let main = main.ok_or(StoreError::Closed)?.member;
             main.set_default_copies(placement).await?;
@@ -235,7 +239,7 @@ impl GroupAllocator for ClusterTables {
         })
     }
 
-    fn create(&self, group: u32, schema: Schema) -> Placing<()> {
+    fn create(&self, group: GroupId, schema: Schema) -> Placing<()> {
         let this = Self { controller: self.controller.clone() };
         Box::pin(async move {
             let encoded =
@@ -249,7 +253,7 @@ impl GroupAllocator for ClusterTables {
     fn move_group(
         &self,
         attempt: AttemptId,
-        group: u32,
+        group: GroupId,
         table: &str,
         placement: &Placement,
     ) -> Placing<bool> {
@@ -303,7 +307,7 @@ impl GroupAllocator for ClusterTables {
         })
     }
 
-    fn await_rows(&self, group: u32) -> Placing<()> {
+    fn await_rows(&self, group: GroupId) -> Placing<()> {
         let this = Self { controller: self.controller.clone() };
         Box::pin(async move {
             let new_nodes = this.controller.nodes_of(group).unwrap_or_default();
@@ -321,14 +325,14 @@ impl GroupAllocator for ClusterTables {
         })
     }
 
-    fn await_quorum(&self, group: u32) -> Placing<()> {
+    fn await_quorum(&self, group: GroupId) -> Placing<()> {
         let (controller, placed) =
             (self.controller.clone(), self.placed().remove(&group).unwrap_or_default());
         Box::pin(async move { Ok(quorum::await_writes(&controller, group, &placed.voting_nodes()).await?) })
     }
 
     fn job_log(&self) -> Option<Arc<dyn JobLog>> {
-        Some(self.controller.copies.get(MAIN)?.member)
+        Some(self.controller.copies.get(GroupId::MAIN)?.member)
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::schema::{Consistency, Placement};
 use tokio::time::{Instant, sleep};
 
@@ -219,7 +219,12 @@ impl Balancer {
 
     /// The nodes that a RAM group is moving away from, and that may still have its rows. An absent one is judged by
     /// the same rules as an assigned node.
-    async fn surviving_sources(&self, main: &RaftReplica, group: Option<u32>, copies: usize) -> Vec<u128> {
+    async fn surviving_sources(
+        &self,
+        main: &RaftReplica,
+        group: Option<GroupId>,
+        copies: usize,
+    ) -> Vec<u128> {
         let Some(group) = group else { return Vec::new() };
         let placed = main.groups().borrow().get(&group).cloned().unwrap_or_default();
         let mut surviving = Vec::new();

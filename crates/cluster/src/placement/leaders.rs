@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
+use mnemon_store::GroupId;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
 
@@ -29,13 +30,13 @@ const LAG_MAX_MS: u64 = 200;
 /// The preferred leader of each Raft group that has partitions.
 #[derive(Default)]
 pub(crate) struct Leaders {
-    preferred: RwLock<BTreeMap<u32, u128>>,
+    preferred: RwLock<BTreeMap<GroupId, u128>>,
     /// When this node last gave up its leaderships because of an alarm.
     pub(super) handed_over_at: RwLock<Option<Instant>>,
 }
 
 impl Leaders {
-    pub(crate) fn of(&self, group: u32) -> Option<u128> {
+    pub(crate) fn of(&self, group: GroupId) -> Option<u128> {
         self.preferred.read().get(&group).copied()
     }
 }
@@ -44,7 +45,7 @@ impl Leaders {
 type Candidates = (Vec<u128>, usize);
 
 /// Starts from the founders, and passes a group to another voter as long as that evens out the partitions.
-fn spread(groups: &BTreeMap<u32, Candidates>) -> BTreeMap<u32, u128> {
+fn spread(groups: &BTreeMap<GroupId, Candidates>) -> BTreeMap<GroupId, u128> {
     let (mut leaders, mut loads) = (BTreeMap::new(), BTreeMap::<u128, usize>::new());
     for (group, (voters, partitions)) in groups {
         if let Some(founder) = voters.first() {
@@ -74,7 +75,7 @@ pub(crate) struct LeaderBalancer(pub(crate) GroupController);
 impl LeaderBalancer {
     /// Runs until the node stops.
     pub(crate) async fn balance(self, main: Arc<RaftReplica>) {
-        let mut fit_since = BTreeMap::<u32, Instant>::new();
+        let mut fit_since = BTreeMap::<GroupId, Instant>::new();
         loop {
             sleep(CHECK_EVERY).await;
             let placed = main.groups().borrow().clone();
@@ -95,7 +96,7 @@ impl LeaderBalancer {
         }
     }
 
-    fn groups_with_partitions(&self, placed: &BTreeMap<u32, Placed>) -> BTreeMap<u32, Candidates> {
+    fn groups_with_partitions(&self, placed: &BTreeMap<GroupId, Placed>) -> BTreeMap<GroupId, Candidates> {
         let (directory, mut groups) = (self.0.catalog.directory(), BTreeMap::new());
         for (_, of) in directory.everything_partitioned() {
             for group in of.names().iter().filter_map(|name| directory.group_of(name)) {
@@ -108,7 +109,7 @@ impl LeaderBalancer {
     }
 
     /// Whether this node is a healthy follower of a healthy group.
-    fn could_take_over(&self, group: u32, placed: &Placed) -> bool {
+    fn could_take_over(&self, group: GroupId, placed: &Placed) -> bool {
         let Some(GroupCopy { member, .. }) = self.0.copies.get(group) else { return false };
         let is_up = |node: &u128| self.0.peers.may(NodeId(*node), Duty::Leadership);
         member.leader() != Some(member.membership().member)
@@ -118,7 +119,7 @@ impl LeaderBalancer {
             && self.0.services.leaders.handed_over_at.read().is_none_or(|at| at.elapsed() >= DECLINE_FOR)
     }
 
-    async fn ask_for_leadership(&self, group: u32) {
+    async fn ask_for_leadership(&self, group: GroupId) {
         let leader =
             self.0.copies.get(group).and_then(|copy| copy.links.numbers().node_of(copy.member.leader()?));
         if let Some(leader) = leader {
@@ -150,7 +151,8 @@ mod tests {
     use super::*;
 
     fn leaders(groups: &[(&[u128], usize)]) -> Vec<u128> {
-        let groups = (1..).zip(groups.iter().map(|(voters, partitions)| (voters.to_vec(), *partitions)));
+        let groups =
+            (1..).map(GroupId).zip(groups.iter().map(|(voters, partitions)| (voters.to_vec(), *partitions)));
         spread(&groups.collect()).into_values().collect()
     }
 

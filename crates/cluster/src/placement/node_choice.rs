@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mnemon_replica::{GroupStorage, Member, Placed, ReplicaStorage};
+use mnemon_store::GroupId;
 use mnemon_table::TableError;
 use mnemon_table::schema::{Placement, Storage};
 
@@ -17,7 +18,7 @@ pub(super) const ALL_NODES: u16 = u16::MAX;
 pub(crate) fn chosen(
     placement: &Placement,
     members: &[Member],
-    placed: &BTreeMap<u32, Placed>,
+    placed: &BTreeMap<GroupId, Placed>,
     can_reach: impl Fn(u128) -> bool,
     own: u128,
 ) -> Result<(Vec<u128>, Option<u16>), TableError> {
@@ -90,12 +91,12 @@ mod tests {
         };
         let members: Vec<Member> = (1..=4).map(member).collect();
         let mut placed = BTreeMap::new();
-        let choose = |placement: &str, placed: &BTreeMap<u32, Placed>, own| {
+        let choose = |placement: &str, placed: &BTreeMap<GroupId, Placed>, own| {
             chosen(&placement.parse().unwrap(), &members, placed, |node| node != 20, own)
         };
         assert_eq!(choose("2", &placed, 30), Ok((vec![30, 10], Some(2))), "this node and one that answers");
         placed.insert(
-            1,
+            GroupId(1),
             Placed { nodes: vec![30, 10], copies: Some(2), is_founded: true, ..Placed::default() },
         );
         assert_eq!(choose("2", &placed, 40), Ok((vec![30, 10], Some(2))));
@@ -110,7 +111,7 @@ mod tests {
     #[test]
     fn a_group_without_nodes_is_not_reused() {
         let members = [Member { number: 1, node: 10, name: "n1".to_owned(), address: String::new() }];
-        let placed = BTreeMap::from([(1, Placed { copies: Some(ALL_NODES), ..Placed::default() })]);
+        let placed = BTreeMap::from([(GroupId(1), Placed { copies: Some(ALL_NODES), ..Placed::default() })]);
         assert_eq!(chosen(&Placement::All, &members, &placed, |_| true, 10), Ok((vec![10], Some(ALL_NODES))));
     }
 }

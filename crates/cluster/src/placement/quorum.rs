@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use mnemon_links::NodeId;
 use mnemon_replica::VOTERS_MAX;
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, StoreError};
 use tokio::time::{sleep, timeout};
 
 use crate::replicas::groups::GroupController;
@@ -24,7 +24,7 @@ type Entry = (u64, u64);
 /// Waits until a quorum of `nodes` votes, and has every entry that was committed before the call.
 pub(super) async fn await_writes(
     controller: &GroupController,
-    group: u32,
+    group: GroupId,
     nodes: &[u128],
 ) -> Result<(), StoreError> {
     if nodes.len() < 2 {
@@ -52,7 +52,7 @@ pub(super) async fn await_writes(
 }
 
 /// Waits until a node votes and its log has reached `oldest`. Returns its last entry.
-async fn await_voter(controller: &GroupController, group: u32, node: NodeId, oldest: Entry) -> Entry {
+async fn await_voter(controller: &GroupController, group: GroupId, node: NodeId, oldest: Entry) -> Entry {
     loop {
         match controller.replica_state(node, group).await {
             Some(state) if state.voters.contains(&state.member) && state.last_entry >= oldest => {

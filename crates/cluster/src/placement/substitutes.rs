@@ -29,7 +29,7 @@ impl Balancer {
                 && main.substitute_node(*group, from, to).await?
             {
                 let [from, to] = [from, to].map(|node| self.controller.copies.names_of(&[node]).concat());
-                tracing::warn!(group, from, to, "reassigned a replica of an absent node");
+                tracing::warn!(group = group.0, from, to, "reassigned a replica of an absent node");
             }
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_control::FormatLevel;
 use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{Placed, ReplicaStorage};
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, GroupSlot, StoreError};
 use mnemon_table::schema::{Placement, Storage};
 use mnemon_table::{ClusterView, Placing, Redundancy};
 
@@ -14,11 +14,10 @@ use super::allocator::ClusterTables;
 use super::default_copies;
 use super::node_choice::ALL_NODES;
 use crate::membership::format_level;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::Duty;
 
 impl ClusterView for ClusterTables {
-    fn has_placement(&self, group: u32, placement: &Placement) -> bool {
+    fn has_placement(&self, group: GroupId, placement: &Placement) -> bool {
         let Some(placed) = self.placed().remove(&group) else { return false };
         let peers = &self.controller.peers;
         let loses_rows = peers.states.is_leaving() || placed.is_in_ram() && peers.is_stopping(peers.own());
@@ -42,26 +41,26 @@ impl ClusterView for ClusterTables {
         }
     }
 
-    fn replica(&self, group: u32) -> Option<Arc<dyn mnemon_store::Group>> {
+    fn replica(&self, group: GroupId) -> Option<Arc<dyn mnemon_store::Group>> {
         let replica = self.controller.copies.get(group)?.member;
         (replica.applied() > 0).then_some(replica)
     }
 
-    fn groups_here(&self) -> Vec<u32> {
+    fn groups_here(&self) -> Vec<GroupId> {
         self.controller.copies.all().iter().map(|copy| copy.links.group()).collect()
     }
 
-    fn group_in_slot(&self, slot: u32) -> Option<u32> {
-        self.controller.copies.get(MAIN)?.member.group_in_slot(slot)
+    fn group_in_slot(&self, slot: GroupSlot) -> Option<GroupId> {
+        self.controller.copies.get(GroupId::MAIN)?.member.group_in_slot(slot)
     }
 
-    fn is_stopping(&self, group: u32) -> bool {
+    fn is_stopping(&self, group: GroupId) -> bool {
         self.controller.is_stopping(group)
     }
 
-    fn redundancy(&self, group: u32) -> Option<Redundancy> {
-        let main = self.controller.copies.get(MAIN)?;
-        if group == MAIN {
+    fn redundancy(&self, group: GroupId) -> Option<Redundancy> {
+        let main = self.controller.copies.get(GroupId::MAIN)?;
+        if group == GroupId::MAIN {
             return Some(Redundancy {
                 is_on_disc: true,
                 has_nodes: true,
@@ -76,26 +75,33 @@ impl ClusterView for ClusterTables {
         Some(main.member.groups().borrow().get(&group).map(of).unwrap_or_default())
     }
 
-    fn damaged_groups(&self) -> BTreeMap<u32, String> {
+    fn damaged_groups(&self) -> BTreeMap<GroupId, String> {
         let mut groups = self.controller.peers.damage.blocked_groups();
         // A running replica of the main group explains its own timeouts.
-        groups.retain(|group, _| *group != MAIN || self.controller.copies.get(MAIN).is_none());
+        groups.retain(|group, _| {
+            *group != GroupId::MAIN || self.controller.copies.get(GroupId::MAIN).is_none()
+        });
         groups
     }
 
     fn format_level(&self) -> FormatLevel {
-        self.controller.copies.get(MAIN).map(|main| main.member.status().borrow().level).unwrap_or_default()
+        self.controller
+            .copies
+            .get(GroupId::MAIN)
+            .map(|main| main.member.status().borrow().level)
+            .unwrap_or_default()
     }
 
     fn require_level(&self, level: FormatLevel) -> Placing<()> {
-        let (peers, main) = (self.controller.peers.clone(), self.controller.copies.get(MAIN));
+        let (peers, main) = (self.controller.peers.clone(), self.controller.copies.get(GroupId::MAIN));
         Box::pin(async move {
             format_level::require(&peers, &main.ok_or(StoreError::Closed)?.member, level).await
         })
     }
 
     fn default_copies(&self) -> Placement {
-        let stored = self.controller.copies.get(MAIN).and_then(|main| default_copies::stored(&main.member));
+        let stored =
+            self.controller.copies.get(GroupId::MAIN).and_then(|main| default_copies::stored(&main.member));
         // Earlier versions have followed each node's own setting.
         stored.or_else(|| self.controller.default_copies.clone()).unwrap_or(Placement::Local)
     }
@@ -109,7 +115,7 @@ impl ClusterView for ClusterTables {
     }
 
     fn cluster_id(&self) -> Option<u128> {
-        Some(self.controller.copies.get(MAIN)?.member.membership().cluster)
+        Some(self.controller.copies.get(GroupId::MAIN)?.member.membership().cluster)
     }
 
     fn own_name(&self) -> String {
@@ -137,11 +143,11 @@ impl ClusterView for ClusterTables {
         }
     }
 
-    fn nodes(&self, group: u32) -> Vec<String> {
+    fn nodes(&self, group: GroupId) -> Vec<String> {
         self.controller.copies.names_of(&self.controller.nodes_of(group).unwrap_or_default())
     }
 
-    fn storages(&self, group: u32) -> Vec<(String, Storage)> {
+    fn storages(&self, group: GroupId) -> Vec<(String, Storage)> {
         let Placed { nodes, storage, .. } = self.placed().remove(&group).unwrap_or_default();
         let replica = |node: u128| {
             let storage = match storage.on(node)? {
@@ -154,7 +160,7 @@ impl ClusterView for ClusterTables {
         nodes.into_iter().filter_map(replica).collect()
     }
 
-    fn is_to_be_here(&self, group: u32) -> bool {
+    fn is_to_be_here(&self, group: GroupId) -> bool {
         // While an eventual partition is loading here, requests go to its other replicas.
         let own = self.controller.peers.own().0;
         self.controller.catalog.directory().eventual_partition(group).is_none()

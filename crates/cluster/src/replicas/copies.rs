@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
+use mnemon_store::GroupId;
 use parking_lot::RwLock;
 
 use super::refetching::FailedReplicas;
 use crate::health::statistics::ReplicaTotals;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 use crate::settings::GROUPS_DIRECTORY;
 
 /// The subdirectory of the cluster directory whose existence records that this node has requested its removal.
@@ -24,11 +25,11 @@ const RUNNING: &str = "running";
 pub(crate) struct Copies {
     /// The parent directory of all groups other than the main group.
     place: PathBuf,
-    copies: RwLock<BTreeMap<u32, GroupCopy>>,
+    copies: RwLock<BTreeMap<GroupId, GroupCopy>>,
     /// The disk groups whose replica could not be opened at the last attempt.
-    pub(crate) unreadable: RwLock<BTreeSet<u32>>,
+    pub(crate) unreadable: RwLock<BTreeSet<GroupId>>,
     /// The disk groups whose directory is empty because this node has not joined them yet.
-    pub(crate) joining: RwLock<BTreeSet<u32>>,
+    pub(crate) joining: RwLock<BTreeSet<GroupId>>,
     /// Incremented before a group's directory is deleted. It starts at a random value, so a restart changes it too.
     pub(crate) deletions: AtomicU64,
     pub(crate) failed: FailedReplicas,
@@ -53,12 +54,12 @@ impl Copies {
         }
     }
 
-    pub(crate) fn directory(&self, group: u32) -> PathBuf {
+    pub(crate) fn directory(&self, group: GroupId) -> PathBuf {
         self.place.join(group.to_string())
     }
 
     /// The directory in which a RAM learner receives snapshots. It is never opened again after a restart.
-    pub(super) fn learner_directory(&self, group: u32) -> PathBuf {
+    pub(super) fn learner_directory(&self, group: GroupId) -> PathBuf {
         self.place.join(format!("{group}.ram"))
     }
 
@@ -74,34 +75,34 @@ impl Copies {
     }
 
     /// The groups that have a directory. Blocks.
-    pub(super) fn stored_groups(&self) -> BTreeSet<u32> {
+    pub(super) fn stored_groups(&self) -> BTreeSet<GroupId> {
         let names = volume::current().list(&self.place).unwrap_or_default();
-        names.iter().filter_map(|name| name.trim_end_matches(".ram").parse().ok()).collect()
+        names.iter().filter_map(|name| name.trim_end_matches(".ram").parse().ok()).map(GroupId).collect()
     }
 
     /// Whether this node stores data for a group, even if the replica is not open.
-    pub(crate) fn has_directory(&self, group: u32) -> bool {
+    pub(crate) fn has_directory(&self, group: GroupId) -> bool {
         volume::current().exists(&self.directory(group))
     }
 
     /// Returns a token that proves that this node has no rows of a disk group, or `None` if it may have some,
     /// even in a closed replica. If two calls return the same token, the node had no rows at any time between
     /// them. A damaged replica that an operator has given up has no rows.
-    pub(crate) fn absence(&self, group: u32) -> Option<u64> {
+    pub(crate) fn absence(&self, group: GroupId) -> Option<u64> {
         let is_empty = self.joining.read().contains(&group)
             || self.failed.is_given_up(group) && self.failed.damaged().contains_key(&group)
             || self.get(group).is_some_and(|copy| copy.member.awaits_first_snapshot())
-            || group != MAIN && self.get(group).is_none() && !self.has_directory(group);
+            || group != GroupId::MAIN && self.get(group).is_none() && !self.has_directory(group);
         is_empty.then(|| self.deletions.load(Ordering::SeqCst))
     }
 
-    pub(crate) fn get(&self, group: u32) -> Option<GroupCopy> {
+    pub(crate) fn get(&self, group: GroupId) -> Option<GroupCopy> {
         self.copies.read().get(&group).cloned()
     }
 
     /// The members of the cluster; none while this node is joining.
     pub(crate) fn members(&self) -> Vec<Member> {
-        let main = self.get(MAIN);
+        let main = self.get(GroupId::MAIN);
         main.map(|main| main.member.status().borrow().members.clone()).unwrap_or_default()
     }
 
@@ -111,7 +112,7 @@ impl Copies {
     }
 
     pub(crate) fn node_named(&self, name: &str) -> Option<NodeId> {
-        let status = self.get(MAIN)?.member.status();
+        let status = self.get(GroupId::MAIN)?.member.status();
         status.borrow().members.iter().find(|member| member.name == name).map(|member| NodeId(member.node))
     }
 
@@ -136,7 +137,7 @@ impl Copies {
         is_open
     }
 
-    pub(crate) fn remove(&self, group: u32) {
+    pub(crate) fn remove(&self, group: GroupId) {
         self.copies.write().remove(&group).inspect(|old| self.removed.write().add(&old.member));
     }
 
@@ -163,6 +164,6 @@ impl Copies {
 /// Closes all replicas, the main group last. Blocks.
 pub(crate) fn close_all(copies: &Copies) {
     let mut copies = copies.close();
-    copies.sort_by_key(|copy| copy.links.group() == MAIN);
+    copies.sort_by_key(|copy| copy.links.group() == GroupId::MAIN);
     copies.iter().for_each(|copy| copy.member.close());
 }

@@ -7,11 +7,12 @@ use mnemon_api::Alarm;
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::{Grant, Placed, RaftReplica, Status};
+use mnemon_store::GroupId;
 use tokio::time::timeout;
 
 use super::groups::GroupController;
 use crate::health::conditions::table_list;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 use crate::network::node_state::Duty;
 use crate::network::wire::{Reply, Request, encode};
 
@@ -98,7 +99,7 @@ impl GroupController {
         let request = |copy: GroupCopy| {
             let other = copy.member.status().borrow().other_voter(copy.member.membership().member)?;
             let (group, node) = (copy.links.group(), copy.links.numbers().node_of(other)?);
-            (group != MAIN && self.peers.can_reach(node)).then_some(async move {
+            (group != GroupId::MAIN && self.peers.can_reach(node)).then_some(async move {
                 // The other voter must be the leader to demote this node.
                 if !self.peers.is_stopping(node) {
                     hand_over(&copy).await;
@@ -114,8 +115,8 @@ impl GroupController {
 
     /// One alarm for each node that has the only current copy of replicated tables.
     pub(crate) fn last_copy_alarms(&self) -> Vec<Alarm> {
-        let Some(main) = self.copies.get(MAIN) else { return Vec::new() };
-        let held = |(group, placed): (&u32, &Placed)| {
+        let Some(main) = self.copies.get(GroupId::MAIN) else { return Vec::new() };
+        let held = |(group, placed): (&GroupId, &Placed)| {
             Some((*group, placed.failover.grant?.node)).filter(|_| placed.voting_nodes().len() > 1)
         };
         let held = Vec::from_iter(main.member.groups().borrow().iter().filter_map(held));

@@ -11,8 +11,7 @@ use mnemon_derive::ThreadSafe;
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, Member, Membership, Placed, RaftReplica, Status, Timing};
-use mnemon_store::group::slot_of;
-use mnemon_store::{Group, Replica as _, Store};
+use mnemon_store::{Group, GroupId, Replica as _, Store};
 use mnemon_table::Catalog;
 use tokio::time::Instant;
 
@@ -22,7 +21,7 @@ use super::recovery::ram_groups::has_registered_members;
 use crate::eventual::SharedReplicas;
 use crate::membership::changes::remove;
 use crate::membership::joining::ANSWER_WITHIN;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 use crate::network::peers::Peers;
 use crate::network::state_exchange::Hold;
 use crate::network::wire::{Reply, Request, decode, encode};
@@ -63,11 +62,11 @@ pub(crate) struct GroupController {
 
 impl GroupController {
     /// The nodes assigned to a strong or eventual group, or `None` if the group does not exist.
-    pub(crate) fn nodes_of(&self, group: u32) -> Option<Vec<u128>> {
+    pub(crate) fn nodes_of(&self, group: GroupId) -> Option<Vec<u128>> {
         if let Some(nodes) = self.nodes_of_eventual(group) {
             return Some(nodes.into_iter().map(|node| node.0).collect());
         }
-        let groups = self.copies.get(MAIN)?.member.groups();
+        let groups = self.copies.get(GroupId::MAIN)?.member.groups();
         groups.borrow().get(&group).map(|placed| placed.nodes.clone())
     }
 
@@ -79,7 +78,7 @@ impl GroupController {
         let mut groups = main.groups();
         loop {
             for group in groups.borrow_and_update().keys().copied() {
-                workers.ensure(slot_of(group), || self.clone().reconcile_group(main.clone(), group));
+                workers.ensure(group.slot().0, || self.clone().reconcile_group(main.clone(), group));
             }
             tokio::select! {
                 biased;
@@ -91,7 +90,7 @@ impl GroupController {
         }
     }
 
-    async fn reconcile_group(self, main: Arc<RaftReplica>, group: u32) {
+    async fn reconcile_group(self, main: Arc<RaftReplica>, group: GroupId) {
         let own = self.peers.own().0;
         let (mut groups, mut last_warning, mut failing_since) = (main.groups(), String::new(), None);
         loop {
@@ -125,7 +124,7 @@ impl GroupController {
                 && failing_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             {
                 tracing::warn!(
-                    group,
+                    group = group.0,
                     cause,
                     "a replica group is not yet running on the nodes assigned to it; retrying"
                 );
@@ -159,7 +158,7 @@ impl GroupController {
 
     /// Whether the local replica sees a leader and the assigned members. On a node that is not assigned to
     /// the group, whether the local replica is gone.
-    pub(crate) fn is_settled(&self, group: u32, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
+    pub(crate) fn is_settled(&self, group: GroupId, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
         let is_registered = placed.registry.member_on(self.peers.own().0).is_some();
         let Some(copy) = copy else {
@@ -192,7 +191,7 @@ impl GroupController {
     async fn reconcile_disc_group(
         &self,
         main: &Arc<RaftReplica>,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<(), String> {
         let own = self.peers.own();
@@ -235,7 +234,7 @@ impl GroupController {
     }
 
     /// Founds the group or joins it.
-    async fn begin(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+    async fn begin(&self, main: &RaftReplica, group: GroupId, placed: &Placed) -> Result<(), String> {
         if !placed.is_founded {
             // A starting node replays the main group's log, so the group may have been founded by a later
             // entry.
@@ -288,7 +287,7 @@ impl GroupController {
         &self,
         directory: &mut GroupDirectory,
         store: &Store,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
         own: Member,
     ) -> Result<(), String> {
@@ -320,7 +319,7 @@ impl GroupController {
     pub(super) async fn record_founded(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<(), String> {
         if placed.is_founded {
@@ -410,7 +409,10 @@ impl GroupController {
     pub(crate) async fn end(&self, copy: &GroupCopy) -> Result<(), String> {
         let group = copy.links.group();
         self.close(copy).await?;
-        tracing::info!(group, "removed this node's replica of a group; its tables are on other nodes");
+        tracing::info!(
+            group = group.0,
+            "removed this node's replica of a group; its tables are on other nodes"
+        );
         self.remove_directory(group).await
     }
 

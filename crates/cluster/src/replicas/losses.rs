@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use mnemon_api::{Alarm, Failure, Severity};
 use mnemon_disc::volume;
 use mnemon_replica::{Loss, LossCause, RaftReplica};
+use mnemon_store::GroupId;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Consistency;
 
@@ -13,7 +14,6 @@ use super::groups::{CHECK_INTERVAL, GroupController};
 use super::replica_files::{create_marker, remove_files};
 use crate::health::status::ClusterStatus;
 use crate::membership::leaving::refused;
-use crate::network::group_links::MAIN;
 
 /// The number of tables that an alarm names.
 const MAX_NAMED_TABLES: usize = 20;
@@ -90,7 +90,7 @@ impl GroupController {
     pub(super) async fn record_group_loss(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         cause: LossCause,
     ) -> Result<(), String> {
         record_loss(main, &self.catalog, cause, self.catalog.directory().tables_of_group(group)).await
@@ -125,7 +125,7 @@ impl GroupController {
     }
 
     pub(crate) fn loss_alarms(&self) -> Vec<Alarm> {
-        let Some(main) = self.copies.get(MAIN).map(|copy| copy.member) else { return Vec::new() };
+        let Some(main) = self.copies.get(GroupId::MAIN).map(|copy| copy.member) else { return Vec::new() };
         let mut alarms = Vec::new();
         for (cause, mut loss) in main.losses() {
             let (severity, what) = match cause {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica, ReplicaRegistry, VOTERS_MAX};
+use mnemon_store::GroupId;
 
 use super::groups::GroupController;
 use crate::network::wire::{ReplicaState, Reply, Request, decode, encode};
@@ -57,7 +58,7 @@ pub(crate) enum ProbeError {
 
 impl GroupController {
     /// Whether a working replica on any reachable node sees a leader.
-    pub(crate) async fn has_leader(&self, group: u32, placed: &Placed) -> bool {
+    pub(crate) async fn has_leader(&self, group: GroupId, placed: &Placed) -> bool {
         if self.copies.get(group).is_some_and(|copy| ReplicaState::of(&copy.member).has_leader) {
             return true;
         }
@@ -76,7 +77,7 @@ impl GroupController {
     }
 
     /// The voting nodes that report a current replica of a group.
-    pub(crate) async fn current_replicas(&self, group: u32, placed: &Placed) -> Vec<u128> {
+    pub(crate) async fn current_replicas(&self, group: GroupId, placed: &Placed) -> Vec<u128> {
         let mut states = Vec::new();
         for node in placed.voting_nodes() {
             states.extend(self.replica_state(NodeId(node), group).await.map(|state| (node, state)));
@@ -86,7 +87,7 @@ impl GroupController {
     }
 
     /// The state of a replica on this node or another. Returns `None` if it is missing or cannot be reached.
-    pub(crate) async fn replica_state(&self, node: NodeId, group: u32) -> Option<ReplicaState> {
+    pub(crate) async fn replica_state(&self, node: NodeId, group: GroupId) -> Option<ReplicaState> {
         if node == self.peers.own() {
             return self.copies.get(group).map(|copy| ReplicaState::of(&copy.member));
         }
@@ -94,7 +95,11 @@ impl GroupController {
     }
 
     /// Requests the state of a node's replica of a group. Returns `None` if the node has no open replica.
-    pub(crate) async fn probe(&self, node: NodeId, group: u32) -> Result<Option<ReplicaState>, ProbeError> {
+    pub(crate) async fn probe(
+        &self,
+        node: NodeId,
+        group: GroupId,
+    ) -> Result<Option<ReplicaState>, ProbeError> {
         if !self.peers.can_reach(node) {
             return Err(ProbeError::Unreachable);
         }

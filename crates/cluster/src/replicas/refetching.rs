@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupError, KnownDamage, Placed};
+use mnemon_store::GroupId;
 use parking_lot::Mutex;
 
 use super::copies::Copies;
@@ -22,21 +23,21 @@ use crate::network::wire::{Reply, Request, decode, encode};
 #[derive(Default)]
 pub(crate) struct FailedReplicas {
     /// Groups whose directory is unusable.
-    unusable: Mutex<BTreeSet<u32>>,
+    unusable: Mutex<BTreeSet<GroupId>>,
     /// The groups with a damaged file, each with a description. They are not opened again.
-    damaged: Mutex<BTreeMap<u32, String>>,
+    damaged: Mutex<BTreeMap<GroupId, String>>,
     /// For each group that is about to be opened again, the tables that its last run has found damaged.
-    pub(super) skipped: Mutex<BTreeMap<u32, KnownDamage>>,
+    pub(super) skipped: Mutex<BTreeMap<GroupId, KnownDamage>>,
     /// Groups that an operator allows to continue without their damaged replicas, until they have a leader.
-    given_up: Mutex<BTreeSet<u32>>,
+    given_up: Mutex<BTreeSet<GroupId>>,
     /// Groups whose directory has been moved aside since the node started.
-    replaced: Mutex<BTreeSet<u32>>,
+    replaced: Mutex<BTreeSet<GroupId>>,
     /// Groups whose replica could not be opened for lack of disk space.
-    pub(crate) without_space: Mutex<BTreeSet<u32>>,
+    pub(crate) without_space: Mutex<BTreeSet<GroupId>>,
 }
 
 impl FailedReplicas {
-    pub(crate) fn forget(&self, group: u32) {
+    pub(crate) fn forget(&self, group: GroupId) {
         self.unusable.lock().remove(&group);
         self.damaged.lock().remove(&group);
         self.skipped.lock().remove(&group);
@@ -45,24 +46,24 @@ impl FailedReplicas {
         self.without_space.lock().remove(&group);
     }
 
-    pub(crate) fn damaged(&self) -> BTreeMap<u32, String> {
+    pub(crate) fn damaged(&self) -> BTreeMap<GroupId, String> {
         self.damaged.lock().clone()
     }
 
-    pub(crate) fn give_up(&self, group: u32) {
+    pub(crate) fn give_up(&self, group: GroupId) {
         self.given_up.lock().insert(group);
     }
 
-    pub(crate) fn is_given_up(&self, group: u32) -> bool {
+    pub(crate) fn is_given_up(&self, group: GroupId) -> bool {
         self.given_up.lock().contains(&group)
     }
 }
 
-fn record_damage(copies: &Copies, group: u32, cause: &str) {
+fn record_damage(copies: &Copies, group: GroupId, cause: &str) {
     let cause = format!("in {}, {cause}", copies.directory(group).display());
     copies.failed.unusable.lock().insert(group);
     if copies.failed.damaged.lock().insert(group, cause.clone()).is_none() {
-        tracing::error!(group, cause, "this node's replica of a group is damaged");
+        tracing::error!(group = group.0, cause, "this node's replica of a group is damaged");
     }
 }
 
@@ -70,7 +71,7 @@ impl GroupController {
     /// Runs a blocking step of opening a replica, and records whether it has found damage.
     pub(super) async fn open_step<T: Send + 'static>(
         &self,
-        group: u32,
+        group: GroupId,
         step: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
     ) -> Result<T, String> {
         let copies = self.copies.clone();
@@ -84,7 +85,7 @@ impl GroupController {
 
     /// Gives up a failed replica if the group has a leader elsewhere. Returns whether it did, or is damaged and has to
     /// wait for that.
-    pub(super) async fn discard_if_failed(&self, group: u32, placed: &Placed) -> Result<bool, String> {
+    pub(super) async fn discard_if_failed(&self, group: GroupId, placed: &Placed) -> Result<bool, String> {
         let (failed, copy) = (&self.copies.failed, self.copies.get(group));
         if let Some(copy) = &copy
             && let Some(tables) = copy.member.tables_to_skip()
@@ -122,7 +123,7 @@ impl GroupController {
         failed.replaced.lock().insert(group);
         self.copies.unreadable.write().remove(&group);
         tracing::warn!(
-            group,
+            group = group.0,
             kept_in = %kept_in.display(),
             "this node's replica of a group is damaged, outdated or has failed; it was moved aside, and the node \
              copies the tables again as a new member"
@@ -135,7 +136,7 @@ impl GroupController {
     }
 
     /// Asks the other assigned nodes to remove this node's member. Returns whether the group has confirmed that.
-    pub(super) async fn request_own_removal(&self, group: u32, placed: &Placed) -> bool {
+    pub(super) async fn request_own_removal(&self, group: GroupId, placed: &Placed) -> bool {
         for &node in &placed.nodes {
             let node = NodeId(node);
             if node == self.peers.own() || !self.peers.can_reach(node) {

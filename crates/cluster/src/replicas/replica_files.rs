@@ -7,15 +7,15 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::rows::ROWS_DIRECTORY;
 use mnemon_disc::volume;
 use mnemon_replica::{GroupClock, GroupDirectory, Placed, RaftReplica, ReplicaStorage, Setup};
-use mnemon_store::Store;
+use mnemon_store::{GroupId, Store};
 
 use super::groups::GroupController;
 use crate::membership::joining::blocking;
-use crate::network::group_links::{GroupCopy, GroupLinks, MAIN};
+use crate::network::group_links::{GroupCopy, GroupLinks};
 
 impl GroupController {
     /// An empty store for a replica, and its clock.
-    pub(super) fn new_store(&self, group: u32, placed: &Placed) -> (Store, Arc<GroupClock>) {
+    pub(super) fn new_store(&self, group: GroupId, placed: &Placed) -> (Store, Arc<GroupClock>) {
         let clock = Arc::new(GroupClock::new({
             let catalog = Arc::downgrade(&self.catalog);
             let started_ms = self.catalog.now_ms();
@@ -36,12 +36,12 @@ impl GroupController {
     /// Opens and starts the replica in a directory.
     pub(crate) async fn open(
         &self,
-        group: u32,
+        group: GroupId,
         directory: GroupDirectory,
         (store, clock): (Store, Arc<GroupClock>),
         in_ram: bool,
     ) -> Result<Arc<RaftReplica>, String> {
-        let main = self.copies.get(MAIN).ok_or("this node is stopping")?;
+        let main = self.copies.get(GroupId::MAIN).ok_or("this node is stopping")?;
         let links = Arc::new(GroupLinks::of_data_group(&main, group));
         let setup = Setup {
             store,
@@ -74,7 +74,7 @@ impl GroupController {
         Ok(member)
     }
 
-    pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
+    pub(super) async fn remove_directory(&self, group: GroupId) -> Result<(), String> {
         debug_assert!(self.copies.get(group).is_none(), "the files of a running replica are deleted");
         let path = self.copies.directory(group);
         self.copies.deletions.fetch_add(1, Ordering::SeqCst);

@@ -12,13 +12,12 @@ use std::time::Duration;
 
 use mnemon_disc::volume;
 use mnemon_replica::{Placed, RaftReplica};
-use mnemon_store::{Group as _, Replica as _};
+use mnemon_store::{Group as _, GroupId, Replica as _};
 use mnemon_table::TableError;
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
 use super::replica_files::remove_files;
-use crate::network::group_links::MAIN;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -38,7 +37,7 @@ impl GroupController {
             tracing::debug!(cause, "cannot delete the files of retired groups; retrying");
             sleep(CHECK_EVERY).await;
         }
-        let mut idle = BTreeMap::<(u32, Duration), Instant>::new();
+        let mut idle = BTreeMap::<(GroupId, Duration), Instant>::new();
         loop {
             sleep(CHECK_EVERY).await;
             let groups = main.groups().borrow().clone();
@@ -48,7 +47,7 @@ impl GroupController {
             idle = limits.map(|key| (key, idle.get(&key).copied().unwrap_or_else(Instant::now))).collect();
             for ((group, _), _) in idle.iter().filter(|((_, limit), since)| since.elapsed() >= *limit) {
                 if let Err(cause) = self.retire(&main, *group).await {
-                    tracing::debug!(group, %cause, "cannot retire an unused group; retrying");
+                    tracing::debug!(group = group.0, %cause, "cannot retire an unused group; retrying");
                 }
             }
             for replica in self.copies.all().into_iter().map(|copy| copy.member) {
@@ -61,7 +60,7 @@ impl GroupController {
     }
 
     /// How long a group may stay as it is, if it seems unused and this node is the one to retire it.
-    fn idle_limit(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Option<Duration> {
+    fn idle_limit(&self, main: &RaftReplica, group: GroupId, placed: &Placed) -> Option<Duration> {
         let is_complete = if placed.nodes.is_empty() || !placed.is_founded {
             // Such a group has no replica with tables, and no leader.
             main.is_leader().then_some(placed.nodes.is_empty())?
@@ -77,7 +76,7 @@ impl GroupController {
         })
     }
 
-    async fn retire(&self, main: &RaftReplica, group: u32) -> Result<(), TableError> {
+    async fn retire(&self, main: &RaftReplica, group: GroupId) -> Result<(), TableError> {
         let as_of = main.position();
         if self.catalog.directory().group_claims()?.iter().any(|(claimed, _)| *claimed == group) {
             return Ok(());
@@ -90,13 +89,13 @@ impl GroupController {
             _ => main.groups().borrow().get(&group).is_some_and(|of| of.nodes.is_empty() || !of.is_founded),
         };
         if is_unused && main.retire_group(group, as_of).await? {
-            tracing::info!(group, "retired a replica group that has no tables");
+            tracing::info!(group = group.0, "retired a replica group that has no tables");
         }
         Ok(())
     }
 
     /// Closes this node's replica of a retired group, and deletes all traces of it.
-    pub(super) async fn delete_retired(&self, group: u32) -> Result<(), String> {
+    pub(super) async fn delete_retired(&self, group: GroupId) -> Result<(), String> {
         if let Some(copy) = self.copies.get(group) {
             self.close(&copy).await?;
         }
@@ -107,9 +106,13 @@ impl GroupController {
         self.delete_files(group).await
     }
 
-    async fn delete_files(&self, group: u32) -> Result<(), String> {
+    async fn delete_files(&self, group: GroupId) -> Result<(), String> {
         debug_assert!(
-            self.copies.get(MAIN).is_none_or(|main| !main.member.groups().borrow().contains_key(&group)),
+            self.copies.get(GroupId::MAIN).is_none_or(|main| !main
+                .member
+                .groups()
+                .borrow()
+                .contains_key(&group)),
             "group {group} is not retired"
         );
         for path in [self.copies.directory(group), self.copies.learner_directory(group)] {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_control::FormatLevel;
 use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
 use mnemon_replica::{RaftReplica, Shortage};
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::{Catalog, TableError};
 
 use super::memory::{MEMORY_REPORT, receive_report};
@@ -17,7 +17,7 @@ use crate::eventual;
 use crate::membership::changes::{admit, admit_to_group, remove, remove_node, renew};
 use crate::membership::standing;
 use crate::network::addresses::receive_address;
-use crate::network::group_links::{GroupCopy, MAIN};
+use crate::network::group_links::GroupCopy;
 use crate::network::introductions::INTRODUCTION;
 use crate::network::level_18::Announcement;
 use crate::network::node_state::{NodeState, Phase};
@@ -65,7 +65,7 @@ impl Handler for Dispatcher {
                 return encode(&Reply::Later("the node is stopping".to_owned()));
             };
             let GroupController { copies, peers, catalog, services, eventual, .. } = &cluster.controller;
-            let Some(main) = copies.get(MAIN) else {
+            let Some(main) = copies.get(GroupId::MAIN) else {
                 return encode(&answer_without_main(&cluster.controller, &from, request));
             };
             encode(&match request {
@@ -158,9 +158,9 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
         Some(CONSENSUS) => {
             let Some((rest, group)) = message.split_last_chunk() else { return };
             let Some((frame, number)) = rest.split_last_chunk() else { return };
-            if let Some(copy) = copies.get(u32::from_le_bytes(*group)) {
+            if let Some(copy) = copies.get(GroupId(u32::from_le_bytes(*group))) {
                 let number = u64::from_le_bytes(*number);
-                if copy.links.group() == MAIN {
+                if copy.links.group() == GroupId::MAIN {
                     peers.introductions.record_received(number);
                 }
                 copy.links.numbers().meet(number, from.node);
@@ -184,14 +184,14 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
 /// Handles a request while this node's replica of the main group is not running.
 fn answer_without_main(controller: &GroupController, from: &Peer, request: Option<Request>) -> Reply {
     let GroupController { peers, copies, .. } = controller;
-    let is_damaged = peers.damage.has(MAIN, peers.links().name());
+    let is_damaged = peers.damage.has(GroupId::MAIN, peers.links().name());
     match request {
         Some(Request::Meet) if !copies.are_closed() && !peers.has_cluster.load(Ordering::SeqCst) => {
             Reply::Alone { node: peers.own().0 }
         }
         Some(Request::FormatLevel) if is_damaged => Reply::FormatLevel(peers.highest_level),
         // A recovery keeps this node as a member, which then takes a new ID.
-        Some(Request::Survey { group: MAIN }) if is_damaged => {
+        Some(Request::Survey { group: GroupId::MAIN }) if is_damaged => {
             Reply::Holding(Some(Holding::Nothing { token: 0, member: None }))
         }
         Some(Request::Damaged(report)) => {

@@ -7,12 +7,11 @@ use std::time::Duration;
 use mnemon_control::FormatLevel;
 use mnemon_links::{MAX_BODY_BYTES, MAX_REPLY_BYTES, NodeId};
 use mnemon_platform::waits::Wait;
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, StoreError};
 use mnemon_table::router::{Protocol, Transport};
 use mnemon_table::{Catalog, Placing};
 
 use super::Services;
-use crate::network::group_links::MAIN;
 use crate::network::node_state::{Duty, NodeState};
 use crate::network::wire::{Reply, Request, decode, encode};
 use crate::network::workers::class_of;
@@ -25,8 +24,12 @@ const MAX_SHORT_REPLY_BYTES: usize = MAX_BODY_BYTES - ENVELOPE_BYTES;
 
 impl ClusterTables {
     /// The nodes that are assigned a replica of a group. The main group is on all nodes.
-    fn assigned(&self, group: u32) -> Vec<u128> {
-        if group == MAIN { self.all_node_ids() } else { self.controller.nodes_of(group).unwrap_or_default() }
+    fn assigned(&self, group: GroupId) -> Vec<u128> {
+        if group == GroupId::MAIN {
+            self.all_node_ids()
+        } else {
+            self.controller.nodes_of(group).unwrap_or_default()
+        }
     }
 
     fn all_node_ids(&self) -> Vec<u128> {
@@ -39,7 +42,7 @@ impl Transport for ClusterTables {
         self.controller.peers.own().0
     }
 
-    fn replicas(&self, group: u32) -> Vec<u128> {
+    fn replicas(&self, group: GroupId) -> Vec<u128> {
         let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
         nodes.retain(|node| *node == peers.own().0 || peers.may(NodeId(*node), Duty::Requests));
         // If the connection closes or the node stalls during a request, its outcome is unknown.
@@ -49,7 +52,7 @@ impl Transport for ClusterTables {
         nodes
     }
 
-    fn other_nodes(&self, group: u32) -> Vec<u128> {
+    fn other_nodes(&self, group: GroupId) -> Vec<u128> {
         let (assigned, mut nodes) = (self.assigned(group), self.all_node_ids());
         nodes.retain(|node| {
             !assigned.contains(node) && self.controller.peers.may(NodeId(*node), Duty::Requests)
@@ -57,7 +60,13 @@ impl Transport for ClusterTables {
         nodes
     }
 
-    fn send(&self, node: u128, group: u32, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+    fn send(
+        &self,
+        node: u128,
+        group: GroupId,
+        protocol: Protocol,
+        request: Vec<u8>,
+    ) -> Placing<Option<Vec<u8>>> {
         self.controller.services.traffic.sent.fetch_add(1, Relaxed);
         let (links, request) =
             (self.controller.peers.links().clone(), encode(&Request::Forwarded(protocol, request)));
@@ -81,7 +90,7 @@ impl Transport for ClusterTables {
         self.controller.timing.request_timeout
     }
 
-    fn is_down(&self, group: u32) -> bool {
+    fn is_down(&self, group: GroupId) -> bool {
         let is_away = |node: &u128| {
             let absence = self.controller.peers.absence(NodeId(*node));
             absence.is_some_and(|absence| absence.since.elapsed() >= self.quorum_wait())
@@ -89,7 +98,7 @@ impl Transport for ClusterTables {
         self.controller.nodes_of(group).is_some_and(|nodes| !nodes.is_empty() && nodes.iter().all(is_away))
     }
 
-    fn describe_outage(&self, group: u32) -> String {
+    fn describe_outage(&self, group: GroupId) -> String {
         self.refusal(group)
     }
 }

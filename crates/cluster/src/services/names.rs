@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use mnemon_distribution::{BoxFuture, Error, GlobalNames, Holder};
 use mnemon_replica::{Claim, LeaseClock, NAME_LEASE, NAMES_MAX, RaftReplica};
-use mnemon_store::{Replica as _, StoreError};
+use mnemon_store::{GroupId, Replica as _, StoreError};
 
-use crate::network::group_links::MAIN;
 use crate::replicas::copies::Copies;
 
 /// How often to check whether the node has joined its cluster.
@@ -21,7 +20,7 @@ pub(crate) struct ClusterNames {
 
 impl ClusterNames {
     fn member(&self) -> Option<Arc<RaftReplica>> {
-        Some(self.copies.upgrade()?.get(MAIN)?.member)
+        Some(self.copies.upgrade()?.get(GroupId::MAIN)?.member)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The optional last argument of a transaction's requests: its explicit locks, and the ID of its commit.
 
+use mnemon_store::GroupId;
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::{Groups, TransactionId};
 use mnemon_table::cross_group::{CommitId, CommitOutcome};
@@ -63,7 +64,7 @@ impl Context {
         let open = |name| tables.readable(name).or_else(|_| tables.writable(name, "write"));
         let used = names.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let groups = self.groups(tables, used.iter().map(|table| &**table).collect()).await?;
-        Ok(Answer::value(&Term::list(groups.into_iter().map(|group| Term::Int(group.into())))))
+        Ok(Answer::value(&Term::list(groups.into_iter().map(|group| Term::Int(group.0.into())))))
     }
 
     async fn groups(&self, tables: &Tables, used: Vec<&Table>) -> Result<Groups, ErrorReply> {
@@ -154,7 +155,7 @@ fn parse_commit_id(term: &Term) -> Result<CommitId, ErrorReply> {
         let Term::Tuple(parts) = term else { return None };
         let [client, number, slot, Term::List(groups)] = &**parts else { return None };
         let message = TransactionId { coordinator: unsigned(client)?, number: unsigned(number)? };
-        let groups = groups.iter().map(unsigned).collect::<Option<Groups>>()?;
+        let groups = groups.iter().map(|group| unsigned(group).map(GroupId)).collect::<Option<Groups>>()?;
         Some(CommitId { request: RequestId { message, slot: unsigned(slot)?, call: 0 }, groups })
     };
     parse().ok_or_else(|| {

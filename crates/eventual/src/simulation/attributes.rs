@@ -1,6 +1,6 @@
 //! Replicas that add attributes at different times converge, with every record in the last shape.
 
-use mnemon_store::RecordShape;
+use mnemon_store::{GroupId, RecordShape};
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn create(node: &Node) {
 
 fn extend(node: &Node, arity: usize) {
     for (number, _) in TABLES {
-        node.engine.extend_records(TableId::of_group(EVENTUAL_GROUP, number), shape(arity), &|| ());
+        node.engine.extend_records(TableId::of_group(GroupId::EVENTUAL, number), shape(arity), &|| ());
     }
 }
 

@@ -1,6 +1,6 @@
 //! A cache drops tombstones while a replica is cut off, and nothing that was deleted returns with that replica.
 
-use mnemon_store::Victims;
+use mnemon_store::{GroupId, Victims};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn cache(victims: Victims, random: Random) -> Cluster {
 }
 
 fn limit(node: &Node, bytes: u64, victims: Victims) {
-    node.engine.limit_tombstones(TableId::of_group(EVENTUAL_GROUP, STRINGS), Some((bytes, victims)));
+    node.engine.limit_tombstones(TableId::of_group(GroupId::EVENTUAL, STRINGS), Some((bytes, victims)));
 }
 
 fn run(cluster: &Cluster, place: usize, ops: &[Op<'_>]) {

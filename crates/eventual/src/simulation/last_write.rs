@@ -1,6 +1,8 @@
 //! Replicas converge on the last write of each key, even when replicas are replaced: no deleted key reappears
 //! and no live key is lost. Injected bugs verify that the simulation detects such failures.
 
+use mnemon_store::GroupId;
+
 use super::*;
 use crate::messages::Message;
 
@@ -267,7 +269,7 @@ fn the_loser_of_a_conflict_is_listed_once_whichever_node_sends_first() {
 /// The node and the value of each conflict that any node lists.
 fn losers(cluster: &Cluster) -> Vec<(String, Option<Box<[u8]>>)> {
     let listed =
-        |node: &Node| node.engine.conflicts(TableId::of_group(EVENTUAL_GROUP, STRINGS)).unwrap().latest;
+        |node: &Node| node.engine.conflicts(TableId::of_group(GroupId::EVENTUAL, STRINGS)).unwrap().latest;
     cluster.nodes.iter().flat_map(listed).map(|lost| (lost.node, lost.value)).collect()
 }
 

@@ -1,6 +1,6 @@
 //! A replica on a leaving node pauses writes, and checks that the remaining replicas have its rows.
 
-use mnemon_store::{Commit, StoreError, TableOp};
+use mnemon_store::{Commit, GroupId, StoreError, TableOp};
 
 use super::*;
 use crate::HandOver;
@@ -12,7 +12,7 @@ fn a_paused_copy_refuses_every_kind_of_write_until_the_last_pause_ends() {
     let [leaving, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     let put = |key| put_until(key, "1", Expiry::Never);
     let commit = |op| {
-        let ops = vec![TableOp { table: TableId::of_group(EVENTUAL_GROUP, STRINGS), op }];
+        let ops = vec![TableOp { table: TableId::of_group(GroupId::EVENTUAL, STRINGS), op }];
         leaving.engine.commit(&Commit { ops, time_ms: START_MS, ..Commit::default() }).ready().unwrap()
     };
     leaving.run(STRINGS, &put("before")).unwrap();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use mnemon_disc::rows::ROWS_DIRECTORY;
 use mnemon_disc::{REPAIR_MARK, is_storage_file};
+use mnemon_store::GroupId;
 
 use super::failed;
 use crate::error::NodeError;
@@ -25,7 +26,7 @@ const REPLICA_STATE: [&str; 4] = [ROWS_DIRECTORY, "damaged", "members", "replaye
 pub(super) enum Layout {
     LocalTables,
     MainGroup,
-    DataGroup(u32),
+    DataGroup(GroupId),
 }
 
 /// The exchange of one directory's files.

@@ -11,21 +11,19 @@ use std::sync::Arc;
 use mnemon_cluster::{inspect_replica, replica_directories, salvage_replica};
 use mnemon_disc::rows::{LsmTrees, ROWS_DIRECTORY};
 use mnemon_disc::{DirectoryReport, Disc, FsDisc, Salvage, volume};
-use mnemon_store::Salvaged;
+use mnemon_store::{GroupId, Salvaged};
 
 use super::exchange::{Exchange, Layout};
 use super::{ROWS_CACHE_BYTES, RepairReport, data, report};
 use crate::disc::losses::record_repair;
 use crate::error::NodeError;
 
-const MAIN: u32 = 0;
-
 /// A replica in a [`RepairReport`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ReplicaReport {
     /// The group's number. The main group is 0.
-    pub group: u32,
+    pub group: GroupId,
     /// The replica's directory.
     pub directory: PathBuf,
     /// Its files, the tables of its snapshot, and its log.
@@ -53,13 +51,17 @@ pub enum Remedy {
 }
 
 /// Checks each replica in the directory `path` and, unless `dry_run` is set, salvages the last ones.
-pub(super) fn repair_all(path: &Path, dry_run: bool, last: &[u32]) -> Result<Vec<ReplicaReport>, NodeError> {
+pub(super) fn repair_all(
+    path: &Path,
+    dry_run: bool,
+    last: &[GroupId],
+) -> Result<Vec<ReplicaReport>, NodeError> {
     let (mut reports, mut is_only_node) = (Vec::new(), false);
     for (group, directory) in replica_directories(path) {
         // The repair of the main group may have moved it aside.
         let Some(replica) = StoredReplica::open(group, directory, dry_run)? else { continue };
         let (found, remedy) = replica.inspect()?;
-        is_only_node |= group == MAIN && remedy == Remedy::Salvage;
+        is_only_node |= group == GroupId::MAIN && remedy == Remedy::Salvage;
         let remedy = match remedy {
             Remedy::Peers(_) | Remedy::UnknownPeers if last.contains(&group) => Remedy::Salvage,
             Remedy::UnknownPeers if is_only_node => Remedy::Salvage,
@@ -92,14 +94,14 @@ struct StoredReplica {
 
 impl StoredReplica {
     /// Returns `None` if the directory holds no data.
-    fn open(group: u32, directory: PathBuf, dry_run: bool) -> Result<Option<Self>, NodeError> {
+    fn open(group: GroupId, directory: PathBuf, dry_run: bool) -> Result<Option<Self>, NodeError> {
         if !directory.is_dir() {
             return Ok(None);
         }
         let disc: Arc<dyn Disc> = Arc::new(FsDisc::open(&directory).map_err(data)?);
         let exchange = Exchange::new(
             &directory,
-            if group == MAIN { Layout::MainGroup } else { Layout::DataGroup(group) },
+            if group == GroupId::MAIN { Layout::MainGroup } else { Layout::DataGroup(group) },
         );
         if !dry_run {
             exchange.resume_interrupted()?;
@@ -133,10 +135,10 @@ impl StoredReplica {
         (report.affected, groups) =
             salvage_replica(&self.files, &self.trees, found, self.exchange.empty_draft()?)?;
         record_repair(path, report.affected.iter().cloned()).map_err(data)?;
-        if report.group == MAIN && found.log_damage.is_some() {
+        if report.group == GroupId::MAIN && found.log_damage.is_some() {
             // The node would take them for retired groups, and delete them.
             for (group, directory) in replica_directories(path) {
-                if group != MAIN && !groups.contains(&group) {
+                if group != GroupId::MAIN && !groups.contains(&group) {
                     report.unknown_groups.push(volume::move_aside(&directory).map_err(data)?);
                 }
             }
@@ -149,7 +151,7 @@ impl StoredReplica {
 impl fmt::Display for ReplicaReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { group, directory, contents, remedy, affected, unknown_groups } = self;
-        let role = if *group == MAIN { " (the main group)" } else { "" };
+        let role = if *group == GroupId::MAIN { " (the main group)" } else { "" };
         writeln!(f, "\nreplica of group {group}{role}, in {}", directory.display())?;
         contents.write_details(f)?;
         if !affected.is_empty() {

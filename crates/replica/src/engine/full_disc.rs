@@ -80,7 +80,11 @@ impl Engine {
         {
             self.full_discs.next_hand_over = ticks + HAND_OVER_TICKS;
             let (group, node) = (self.group(), self.node_name(next));
-            tracing::warn!(group, node, "the disk is full; transferring leadership to another node");
+            tracing::warn!(
+                group = group.0,
+                node,
+                "the disk is full; transferring leadership to another node"
+            );
             self.hand_over(next);
         }
     }
@@ -91,7 +95,7 @@ impl Engine {
             Some(noticed) if self.ticks - noticed < NOTICE_TICKS => return,
             Some(_) => {}
             None => tracing::warn!(
-                group = self.group(),
+                group = self.group().0,
                 cause,
                 "cannot extend the log of a replica; waiting for disk space"
             ),

@@ -90,7 +90,7 @@ impl Engine {
         match self.journal.reset(&mut installing.snapshot) {
             Err(cause) if cause.is_disc_full() => {
                 if installing.no_space_cause.replace(cause.to_string()).is_none() {
-                    tracing::warn!(name: "blocked_installation", group, %cause, "cannot install a snapshot from another node; waiting for disk space");
+                    tracing::warn!(name: "blocked_installation", group = group.0, %cause, "cannot install a snapshot from another node; waiting for disk space");
                 }
                 *self.context.shared.allocation_failure.lock() = Some(cause.to_string());
                 self.installing = Some(installing);
@@ -108,7 +108,7 @@ impl Engine {
         if self.journal.is_in_ram() {
             self.remove_snapshot();
         }
-        tracing::info!(name: "installed_snapshot", group, index, "installed a snapshot from another node");
+        tracing::info!(name: "installed_snapshot", group = group.0, index, "installed a snapshot from another node");
         self.member.persisted(work.record.number, work.record.hard.term);
         self.member.applied(index);
         self.process_ready(work)?;

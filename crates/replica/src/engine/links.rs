@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_store::GroupId;
 use tokio::runtime::Handle;
 
 use crate::catch_up::SnapshotOffer;
@@ -15,7 +16,7 @@ use crate::members::Member;
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
 pub trait Links: Send + Sync + 'static {
     /// The number of the group, for log messages.
-    fn group(&self) -> u32;
+    fn group(&self) -> GroupId;
 
     /// Sends a frame to member `to`. Must not block.
     fn send(&self, to: u64, frame: Vec<u8>);

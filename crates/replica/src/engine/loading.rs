@@ -32,14 +32,14 @@ pub(crate) fn load_at_start(engine: &mut Engine, known: &KnownDamage) -> Result<
         let mut files = directory.manifest().checkpoints.iter().filter(is_own);
         if !shared.store.is_disc_only() && files.all(|file| file.entries == 0) {
             tracing::warn!(
-                group = engine.group(),
+                group = engine.group().0,
                 cause,
                 "ignoring the damaged checkpoint of an empty table"
             );
             copy.clear_damage();
         } else {
             tracing::error!(
-                group = engine.group(),
+                group = engine.group().0,
                 cause,
                 "the only replica of a table is damaged and unavailable; the other tables are served"
             );

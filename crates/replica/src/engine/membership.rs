@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mnemon_store::GroupId;
 use mnemon_store::group::MEMBER_TAGS;
 use raft::eraftpb::EntryType;
 
@@ -16,7 +17,7 @@ pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
 
 impl Engine {
     /// The number of the group, for log messages.
-    pub(super) fn group(&self) -> u32 {
+    pub(super) fn group(&self) -> GroupId {
         self.context.links.group()
     }
 
@@ -64,7 +65,7 @@ impl Engine {
         let (machine, next) = (&self.machine, self.machine.last_member + 1);
         let is_distinct =
             |id: &u64| machine.members.keys().all(|other| other % MEMBER_TAGS != id % MEMBER_TAGS);
-        (next..next + MEMBER_TAGS).find(|id| machine.group > 0 || is_distinct(id)).unwrap_or(next)
+        (next..next + MEMBER_TAGS).find(|id| machine.group > GroupId(0) || is_distinct(id)).unwrap_or(next)
     }
 
     /// Proposes a no-op that confirms the voters have seen the membership change at `changed_at`. Does not
@@ -107,7 +108,7 @@ impl Engine {
         let leader = Some(self.leader().1).filter(|leader| *leader > 0);
         let voters = self.member.voters().voters.clone();
         let (last_member, zones) = (self.machine.last_member, self.machine.zones.clone());
-        let enough = if self.machine.group == 0 { SMALL_GROUP_VOTERS } else { VOTERS_MAX };
+        let enough = if self.machine.group == GroupId(0) { SMALL_GROUP_VOTERS } else { VOTERS_MAX };
         let is_fenced = self.fence.is_closed;
         self.context.shared.publish_status(Status {
             members,
@@ -126,7 +127,7 @@ impl Engine {
         if let Some(change) = self.unlogged_change() {
             return Some(change);
         }
-        if self.machine.group > 0 {
+        if self.machine.group > GroupId(0) {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
             // tolerate the loss of any one replica.
             let may_vote = |number: &u64| {

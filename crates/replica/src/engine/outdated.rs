@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
+use mnemon_store::GroupId;
 use raft::eraftpb::{EntryType, MessageType};
 
 use super::Engine;
@@ -35,7 +36,7 @@ impl Engine {
     /// A waiting member receives no votes, so it can win only as the sole voter. In the main group that is allowed,
     /// because no other member needs to be running.
     pub(super) fn may_campaign(&self) -> bool {
-        !self.is_waiting || self.group() == 0
+        !self.is_waiting || self.group() == GroupId(0)
     }
 
     pub(super) fn footprint(&self, member: u64) -> Footprint {

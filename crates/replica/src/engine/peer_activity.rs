@@ -65,7 +65,11 @@ impl Engine {
         for member in lost.collect::<Vec<_>>() {
             let up_to = self.machine.claims.made();
             let (group, node) = (self.group(), self.node_name(member));
-            tracing::warn!(group, node, "releasing the global process names of a node that does not respond");
+            tracing::warn!(
+                group = group.0,
+                node,
+                "releasing the global process names of a node that does not respond"
+            );
             let free = encode(&Body::Name(NameChange::FreeAll { member, up_to }))?;
             // No caller waits for the result.
             drop(self.context.shared.proposals.lock().add(

@@ -54,7 +54,7 @@ impl Engine {
             }
             tracing::warn!(
                 name: "forced_recovery",
-                group = self.group(),
+                group = self.group().0,
                 "recovering from this node's replica; writes that only the lost nodes had are gone"
             );
             self.fail_pending_before_recovery();

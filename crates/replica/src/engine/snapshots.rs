@@ -74,7 +74,7 @@ impl Engine {
                 self.jobs.push(Job::Send(Box::new(sending), offer));
             }
             Err(GroupError::Store(cause)) => {
-                tracing::warn!(group = self.group(), %cause, "cannot open the snapshot for sending");
+                tracing::warn!(group = self.group().0, %cause, "cannot open the snapshot for sending");
                 self.finish_transfer(to, Err(TransferError::Unreadable(cause)));
             }
             Err(_) => self.member.report_snapshot(to, false),
@@ -143,7 +143,7 @@ impl Engine {
         {
             let (group, node) = (self.group(), self.node_name(next));
             tracing::warn!(
-                group,
+                group = group.0,
                 node,
                 "cannot bring a replica up to date; transferring leadership to another node"
             );
@@ -193,7 +193,7 @@ impl Engine {
             _ => Obstacle::Unwritable(cause.to_string()),
         });
         self.saved_row_bytes = None;
-        tracing::warn!(name: "unwritten_snapshot", group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
+        tracing::warn!(name: "unwritten_snapshot", group = self.group().0, %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
              succeeds");
     }
 

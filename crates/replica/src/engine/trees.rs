@@ -42,7 +42,7 @@ impl Engine {
     /// Must not be called while a local snapshot is waiting to be published.
     pub(super) fn remove_unused_trees(&self) {
         if let Err(cause) = self.context.shared.store.remove_unused_trees(&self.base.tables) {
-            tracing::warn!(group = self.group(), %cause, "cannot delete obsolete rows; the next snapshot retries");
+            tracing::warn!(group = self.group().0, %cause, "cannot delete obsolete rows; the next snapshot retries");
         }
     }
 }

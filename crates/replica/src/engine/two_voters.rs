@@ -122,7 +122,7 @@ impl Engine {
             "a follower could vote for the member that it has left behind"
         );
         let (group, node) = (self.group(), self.node_name(other));
-        tracing::warn!(name: "lone_voter", group, node, "the other voting replica is unreachable; this node continues alone");
+        tracing::warn!(name: "lone_voter", group = group.0, node, "the other voting replica is unreachable; this node continues alone");
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mnemon_control::AttemptId;
-use mnemon_store::StoreError;
+use mnemon_store::{GroupId, StoreError};
 use tokio::sync::watch;
 
 use super::{GroupChange, Placed};
@@ -17,7 +17,7 @@ use crate::registry::RegistryChange;
 
 /// Whether a conditional change has had an effect.
 pub(super) async fn is_applied(
-    answer: impl Future<Output = Result<u32, StoreError>>,
+    answer: impl Future<Output = Result<GroupId, StoreError>>,
 ) -> Result<bool, StoreError> {
     match answer.await {
         Ok(_) => Ok(true),
@@ -29,7 +29,7 @@ pub(super) async fn is_applied(
 impl RaftReplica {
     /// Watches the placement of the groups, by number. Only the main group has this state.
     #[must_use]
-    pub fn groups(&self) -> watch::Receiver<BTreeMap<u32, Placed>> {
+    pub fn groups(&self) -> watch::Receiver<BTreeMap<GroupId, Placed>> {
         self.shared.groups.subscribe()
     }
 
@@ -44,7 +44,7 @@ impl RaftReplica {
         copies: Option<u16>,
         storage: GroupStorage,
         slots: Option<u32>,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(match storage {
             storage if let Some(slots) = slots => GroupChange::MakeWithin { nodes, copies, storage, slots },
             GroupStorage::Uniform(ReplicaStorage::Ram) => GroupChange::MakeInRam { nodes, copies },
@@ -59,9 +59,9 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn replica_was_saved(
         &self,
-        group: u32,
+        group: GroupId,
         node: u128,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::SavedToDisc { group, node })
     }
 
@@ -71,7 +71,7 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn change_registry(
         &self,
-        group: u32,
+        group: GroupId,
         change: RegistryChange,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
         is_applied(self.propose_group_change(GroupChange::Registry { group, change }))
@@ -84,7 +84,7 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn start_ram_recovery(
         &self,
-        group: u32,
+        group: GroupId,
         generation: u64,
         last_member: u64,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
@@ -98,7 +98,7 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn start_disc_generation(
         &self,
-        group: u32,
+        group: GroupId,
         generation: u64,
         survivor: &Member,
         others: Vec<u64>,
@@ -119,8 +119,8 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn group_was_founded(
         &self,
-        group: u32,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        group: GroupId,
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Founded(group))
     }
 
@@ -128,7 +128,7 @@ impl RaftReplica {
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub async fn request_grant(&self, group: u32, grant: Grant) -> Result<bool, StoreError> {
+    pub async fn request_grant(&self, group: GroupId, grant: Grant) -> Result<bool, StoreError> {
         is_applied(self.propose_group_change(GroupChange::Grant { group, grant })).await
     }
 
@@ -136,7 +136,12 @@ impl RaftReplica {
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub async fn release_grant(&self, group: u32, grant: Grant, floor: (u64, u64)) -> Result<(), StoreError> {
+    pub async fn release_grant(
+        &self,
+        group: GroupId,
+        grant: Grant,
+        floor: (u64, u64),
+    ) -> Result<(), StoreError> {
         self.propose_group_change(GroupChange::ReleaseGrant { group, grant, floor }).await.map(drop)
     }
 
@@ -144,7 +149,7 @@ impl RaftReplica {
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub async fn substitute_node(&self, group: u32, from: u128, to: u128) -> Result<bool, StoreError> {
+    pub async fn substitute_node(&self, group: GroupId, from: u128, to: u128) -> Result<bool, StoreError> {
         is_applied(self.propose_group_change(GroupChange::Substitute { group, from, to })).await
     }
 
@@ -153,7 +158,10 @@ impl RaftReplica {
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
-    pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    pub fn vacate_node(
+        &self,
+        node: u128,
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Withdraw(node))
     }
 
@@ -164,7 +172,7 @@ impl RaftReplica {
     pub fn vacate_removed_node(
         &self,
         node: u128,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Vacate(node))
     }
 
@@ -172,7 +180,10 @@ impl RaftReplica {
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
-    pub fn reinstate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    pub fn reinstate_node(
+        &self,
+        node: u128,
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Reinstate(node))
     }
 
@@ -182,9 +193,9 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`.
     pub fn release_source(
         &self,
-        group: u32,
+        group: GroupId,
         node: u128,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::ReleaseSource { group, node })
     }
 
@@ -194,10 +205,10 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group); `NoGroup`; `Exists` if these nodes already have another group.
     pub fn place_group(
         &self,
-        group: u32,
+        group: GroupId,
         nodes: Vec<u128>,
         copies: Option<u16>,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Place { group, nodes, copies })
     }
 
@@ -209,11 +220,11 @@ impl RaftReplica {
     pub fn place_group_as_of(
         &self,
         attempt: AttemptId,
-        group: u32,
+        group: GroupId,
         nodes: Vec<u128>,
         copies: Option<u16>,
         as_of: u64,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         let change = GroupChange::Place { group, nodes, copies };
         self.propose_for_group(&Body::JobStep(attempt, JobStep::MoveGroup { change, as_of }))
     }
@@ -221,14 +232,14 @@ impl RaftReplica {
     fn propose_group_change(
         &self,
         change: GroupChange,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         self.propose_for_group(&Body::Group(change))
     }
 
     pub(super) fn propose_for_group(
         &self,
         body: &Body<'_>,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+    ) -> impl Future<Output = Result<GroupId, StoreError>> + Send + use<> {
         let proposed = self.propose(self.applied(), body);
         async move {
             match proposed?.await {

@@ -1,13 +1,12 @@
 //! The numbers of groups, and the retirement of what a long-lived cluster no longer uses.
 //!
 //! Invariant: numbers only grow, so a message, file or prepared transaction of a retired group never refers to a later
-//! one. Only the [slot](slot_of) of a number is reused.
+//! one. Only the [slot](GroupId::slot) of a number is reused.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
-use mnemon_store::StoreError;
-use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX, slot_of};
+use mnemon_store::{GroupId, GroupSlot, StoreError};
 
 use super::proposing::is_applied;
 use super::{GroupChange, Groups};
@@ -15,27 +14,28 @@ use crate::entry::Body;
 use crate::raft_replica::RaftReplica;
 
 /// The number of slots for data groups. The main group has the slot before them, and eventual tables the one after.
-pub(super) const SLOTS: u32 = EVENTUAL_GROUP - 1;
+pub(super) const SLOTS: u32 = GroupId::EVENTUAL.slot().0 - 1;
 
 impl Groups {
     /// The next number with a free slot. After slot `last_slot`, the search continues in the next generation.
-    pub(super) fn next_number(&self, last_slot: u32) -> Option<u32> {
-        let taken = BTreeSet::from_iter(self.placed.keys().copied().map(slot_of));
+    pub(super) fn next_number(&self, last_slot: u32) -> Option<GroupId> {
+        let taken = BTreeSet::from_iter(self.placed.keys().copied().map(GroupId::slot));
         debug_assert_eq!(taken.len(), self.placed.len(), "two groups have the same slot");
-        let is_free = |slot: &u32| !taken.contains(slot);
-        let (generation, slot) = (self.made - slot_of(self.made), slot_of(self.made));
-        match (slot + 1..=last_slot.min(SLOTS)).find(is_free) {
-            Some(slot) => Some(generation + slot),
-            None => generation.checked_add(GROUPS_MAX + (1..=SLOTS).find(is_free)?),
-        }
+        let is_free = |slot: &u32| !taken.contains(&GroupSlot(*slot));
+        let generation = self.made.generation() * GroupSlot::COUNT;
+        let number = match (self.made.slot().0 + 1..=last_slot.min(SLOTS)).find(is_free) {
+            Some(slot) => generation + slot,
+            None => generation.checked_add(GroupSlot::COUNT + (1..=SLOTS).find(is_free)?)?,
+        };
+        Some(GroupId(number))
     }
 }
 
 impl RaftReplica {
     /// The number of the group that has this slot. Only the main group knows it.
     #[must_use]
-    pub fn group_in_slot(&self, slot: u32) -> Option<u32> {
-        self.shared.groups.borrow().keys().copied().find(|group| slot_of(*group) == slot)
+    pub fn group_in_slot(&self, slot: GroupSlot) -> Option<GroupId> {
+        self.shared.groups.borrow().keys().copied().find(|group| group.slot() == slot)
     }
 
     /// Whether this replica has no tables, and no lock or decision of any transaction.
@@ -48,7 +48,7 @@ impl RaftReplica {
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`, `NoGroup`.
-    pub async fn retire_group(&self, group: u32, as_of: u64) -> Result<bool, StoreError> {
+    pub async fn retire_group(&self, group: GroupId, as_of: u64) -> Result<bool, StoreError> {
         is_applied(self.propose_for_group(&Body::GroupAsOf { change: GroupChange::Retire(group), as_of }))
             .await
     }
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    fn make(groups: &mut Groups, node: u128) -> Result<u32, StoreError> {
+    fn make(groups: &mut Groups, node: u128) -> Result<GroupId, StoreError> {
         groups.change(GroupChange::Make { nodes: vec![node], copies: None }, &BTreeMap::new())
     }
 
@@ -83,19 +83,19 @@ mod tests {
         let mut groups = Groups::default();
         let kept = make(&mut groups, 0).unwrap();
         let mut last = kept;
-        for _ in 0..3 * GROUPS_MAX {
+        for _ in 0..3 * GroupSlot::COUNT {
             let group = make(&mut groups, 1).unwrap();
-            assert!(group > last && (kept + 1..=SLOTS).contains(&slot_of(group)), "{group} after {last}");
+            assert!(group > last && (kept.0 + 1..=SLOTS).contains(&group.slot().0), "{group} after {last}");
             last = groups.change(GroupChange::Retire(group), &BTreeMap::new()).unwrap();
         }
     }
 
     #[test]
     fn a_cluster_with_all_slots_in_use_gets_a_new_group_after_a_retirement() {
-        let placed = (1..=SLOTS).map(|group| (group, super::super::Placed::default())).collect();
-        let mut groups = Groups { placed, made: SLOTS };
+        let placed = (1..=SLOTS).map(|group| (GroupId(group), super::super::Placed::default())).collect();
+        let mut groups = Groups { placed, made: GroupId(SLOTS) };
         assert!(matches!(make(&mut groups, 1), Err(StoreError::Exists(_))));
-        groups.change(GroupChange::Retire(7), &BTreeMap::new()).unwrap();
-        assert_eq!(make(&mut groups, 1).unwrap(), GROUPS_MAX + 7);
+        groups.change(GroupChange::Retire(GroupId(7)), &BTreeMap::new()).unwrap();
+        assert_eq!(make(&mut groups, 1).unwrap(), GroupId(GroupSlot::COUNT + 7));
     }
 }

@@ -15,17 +15,17 @@ fn members(numbers: &[u64]) -> BTreeMap<u64, Member> {
 /// A RAM group after `changes`. Before them, it has the members 1 and 2, and the first has excluded the second.
 fn after_exclusion(changes: &[RegistryChange]) -> Placed {
     let mut groups = Groups::default();
-    let registry = |change| GroupChange::Registry { group: 1, change };
+    let registry = |change| GroupChange::Registry { group: GroupId(1), change };
     let before = [
         GroupChange::MakeInRam { nodes: vec![10, 20], copies: None },
         registry(RegistryChange::Register(10)),
         registry(RegistryChange::Register(20)),
-        GroupChange::Exclude { group: 1, member: 2, by: 1 },
+        GroupChange::Exclude { group: GroupId(1), member: 2, by: 1 },
     ];
     for change in before.into_iter().chain(changes.iter().copied().map(registry)) {
         groups.change(change, &members(&[])).unwrap();
     }
-    groups.placed.remove(&1).unwrap()
+    groups.placed.remove(&GroupId(1)).unwrap()
 }
 
 #[test]
@@ -61,18 +61,21 @@ fn nodes_have_one_group_however_they_are_named() {
     let mut make = |nodes: &[u128], copies| {
         groups.change(GroupChange::Make { nodes: nodes.to_vec(), copies }, &members(&[]))
     };
-    assert_eq!(make(&[10, 20], None), Ok(1));
-    assert_eq!(make(&[20, 10], None), Ok(1));
-    assert_eq!(make(&[10, 20], Some(2)), Ok(2));
-    assert_eq!(make(&[10, 30], None), Ok(3));
+    assert_eq!(make(&[10, 20], None), Ok(GroupId(1)));
+    assert_eq!(make(&[20, 10], None), Ok(GroupId(1)));
+    assert_eq!(make(&[10, 20], Some(2)), Ok(GroupId(2)));
+    assert_eq!(make(&[10, 30], None), Ok(GroupId(3)));
     let place = |group, nodes: &[u128]| GroupChange::Place { group, nodes: nodes.to_vec(), copies: None };
-    assert!(groups.change(place(1, &[30, 10]), &members(&[])).is_err(), "others have that group");
-    assert_eq!(groups.change(place(1, &[30]), &members(&[])), Ok(1));
-    assert_eq!(groups.change(GroupChange::Founded(9), &members(&[])), Err(StoreError::NoGroup(9)));
-    let exclude = |member, by| GroupChange::Exclude { group: 1, member, by };
-    assert_eq!(groups.change(exclude(2, 1), &members(&[])), Ok(1));
+    assert!(groups.change(place(GroupId(1), &[30, 10]), &members(&[])).is_err(), "others have that group");
+    assert_eq!(groups.change(place(GroupId(1), &[30]), &members(&[])), Ok(GroupId(1)));
+    assert_eq!(
+        groups.change(GroupChange::Founded(GroupId(9)), &members(&[])),
+        Err(StoreError::NoGroup(GroupId(9)))
+    );
+    let exclude = |member, by| GroupChange::Exclude { group: GroupId(1), member, by };
+    assert_eq!(groups.change(exclude(2, 1), &members(&[])), Ok(GroupId(1)));
     assert_eq!(groups.change(exclude(1, 2), &members(&[])), Err(StoreError::Closed), "of two one goes on");
-    assert_eq!(groups.change(exclude(1, 3), &members(&[])), Ok(1));
+    assert_eq!(groups.change(exclude(1, 3), &members(&[])), Ok(GroupId(1)));
 }
 
 #[test]
@@ -87,8 +90,8 @@ fn a_group_keeps_its_last_node_when_all_its_nodes_leave() {
     for change in changes {
         groups.change(change, &members(&[1, 2, 3])).unwrap();
     }
-    assert_eq!(groups.placed[&1].nodes, [20]);
-    assert_eq!(groups.placed[&2].nodes, [30]);
+    assert_eq!(groups.placed[&GroupId(1)].nodes, [20]);
+    assert_eq!(groups.placed[&GroupId(2)].nodes, [30]);
 }
 
 #[test]
@@ -133,22 +136,22 @@ fn a_reinstated_member_returns_to_the_groups_that_have_too_few_replicas() {
 fn one_survivor_at_a_time_starts_a_generation_of_a_disk_group() {
     let (mut groups, all) = (Groups::default(), members(&[2, 3]));
     let start = |generation, member: u64, other| GroupChange::Generation {
-        group: 1,
+        group: GroupId(1),
         generation,
         member,
         node: u128::from(member) * 10,
         others: vec![other],
     };
     groups.change(GroupChange::Make { nodes: vec![10, 20, 30], copies: None }, &all).unwrap();
-    groups.change(GroupChange::Exclude { group: 1, member: 2, by: 1 }, &all).unwrap();
+    groups.change(GroupChange::Exclude { group: GroupId(1), member: 2, by: 1 }, &all).unwrap();
     assert_eq!(groups.change(start(0, 1, 2), &all), Err(StoreError::Cancelled), "its node was removed");
-    assert_eq!(groups.change(start(0, 2, 3), &all), Ok(1));
-    assert_eq!(groups.placed[&1].excluded, BTreeSet::from([3]));
+    assert_eq!(groups.change(start(0, 2, 3), &all), Ok(GroupId(1)));
+    assert_eq!(groups.placed[&GroupId(1)].excluded, BTreeSet::from([3]));
     assert_eq!(groups.change(start(1, 3, 2), &all), Err(StoreError::Cancelled), "member 2 is not released");
     let release = RegistryChange::Release { generation: 1, member: 2 };
-    groups.change(GroupChange::Registry { group: 1, change: release }, &all).unwrap();
+    groups.change(GroupChange::Registry { group: GroupId(1), change: release }, &all).unwrap();
     assert_eq!(groups.change(start(0, 3, 2), &all), Err(StoreError::Cancelled), "the survey is outdated");
-    assert_eq!(groups.change(start(1, 3, 2), &all), Ok(1));
+    assert_eq!(groups.change(start(1, 3, 2), &all), Ok(GroupId(1)));
 }
 
 #[test]
@@ -169,17 +172,17 @@ fn a_node_returns_to_its_named_groups_after_an_interrupted_leave() {
         leaving.change(change, &all).unwrap();
     }
     leaving.fill(&all);
-    assert_eq!(leaving.placed[&1].nodes, [10]);
-    assert!(leaving.placed[&1].needs(20) && !leaving.placed[&1].needs(30));
-    assert_eq!(leaving.change(make(&[10]), &all), Ok(2));
+    assert_eq!(leaving.placed[&GroupId(1)].nodes, [10]);
+    assert!(leaving.placed[&GroupId(1)].needs(20) && !leaving.placed[&GroupId(1)].needs(30));
+    assert_eq!(leaving.change(make(&[10]), &all), Ok(GroupId(2)));
 
     let (mut removed, mut replaced, mut moved) = (leaving.clone(), leaving.clone(), leaving.clone());
     removed.forget_node(20);
     replaced.replace(20, Some(40), &members(&[1, 3, 4]));
-    moved.change(GroupChange::Place { group: 1, nodes: vec![30], copies: None }, &all).unwrap();
+    moved.change(GroupChange::Place { group: GroupId(1), nodes: vec![30], copies: None }, &all).unwrap();
     let reinstated = [leaving, removed, replaced, moved].map(|mut groups| {
         groups.change(GroupChange::Reinstate(20), &all).unwrap();
-        groups.placed[&1].nodes.clone()
+        groups.placed[&GroupId(1)].nodes.clone()
     });
     assert_eq!(reinstated, [vec![10, 20], vec![10], vec![10, 40], vec![30]]);
 }
@@ -190,10 +193,10 @@ fn a_leave_does_not_change_the_founder_of_a_disk_group() {
         let (mut groups, all) = (Groups::default(), members(&[1, 2, 3]));
         groups.change(GroupChange::Make { nodes: vec![10, 20], copies }, &all).unwrap();
         groups.change(GroupChange::Withdraw(10), &all).unwrap();
-        assert_eq!(groups.placed[&1].nodes, [10, 20]);
-        groups.change(GroupChange::Founded(1), &all).unwrap();
+        assert_eq!(groups.placed[&GroupId(1)].nodes, [10, 20]);
+        groups.change(GroupChange::Founded(GroupId(1)), &all).unwrap();
         groups.change(GroupChange::Withdraw(10), &all).unwrap();
-        assert!(!groups.placed[&1].nodes.contains(&10));
+        assert!(!groups.placed[&GroupId(1)].nodes.contains(&10));
     }
 }
 
@@ -214,16 +217,17 @@ fn change_tracked(groups: &mut Groups, change: GroupChange) {
 /// A founded group on `nodes` after `changes` and the removal of node 30, which `by` may replace.
 fn after_loss(nodes: &[u128], changes: &[GroupChange], by: Option<u128>) -> Placed {
     let (mut groups, remaining) = (Groups::default(), members(&[1, 2, 4]));
-    let founding = [GroupChange::Make { nodes: nodes.to_vec(), copies: None }, GroupChange::Founded(1)];
+    let founding =
+        [GroupChange::Make { nodes: nodes.to_vec(), copies: None }, GroupChange::Founded(GroupId(1))];
     for change in founding.iter().chain(changes) {
         change_tracked(&mut groups, change.clone());
     }
     groups.tracking_sources(&remaining, |groups| groups.replace(30, by, &remaining));
-    groups.placed.remove(&1).unwrap()
+    groups.placed.remove(&GroupId(1)).unwrap()
 }
 
 fn place(nodes: &[u128], copies: Option<u16>) -> GroupChange {
-    GroupChange::Place { group: 1, nodes: nodes.to_vec(), copies }
+    GroupChange::Place { group: GroupId(1), nodes: nodes.to_vec(), copies }
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn a_leaving_node_gets_its_group_back_if_the_other_node_is_removed() {
 
 #[test]
 fn a_group_does_not_return_to_a_node_that_has_reported_no_replica() {
-    for report in [GroupChange::ReleaseSource { group: 1, node: 10 }, place(&[], None)] {
+    for report in [GroupChange::ReleaseSource { group: GroupId(1), node: 10 }, place(&[], None)] {
         let placed = after_loss(&[10], &[place(&[30], None), report], None);
         assert!(placed.nodes.is_empty() && placed.sources.is_empty());
     }

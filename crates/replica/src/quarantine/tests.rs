@@ -1,13 +1,13 @@
 //! Replays of one log with and without a damaged table.
 
 use mnemon_disc::testing::FaultyDisc;
-use mnemon_store::{Kind, ManualClock, StoreConfig, TableOptions};
+use mnemon_store::{GroupId, Kind, ManualClock, StoreConfig, TableOptions};
 
 use super::*;
 
-const DAMAGED: TableId = TableId::of_group(1, 1);
-const NOTES: TableId = TableId::of_group(1, 2);
-const OTHER: TableId = TableId::of_group(1, 3);
+const DAMAGED: TableId = TableId::of_group(GroupId(1), 1);
+const NOTES: TableId = TableId::of_group(GroupId(1), 2);
+const OTHER: TableId = TableId::of_group(GroupId(1), 3);
 
 /// Appends to the row `k` of each table, if the row `k` of the `read` table has this version.
 fn commit(read: Option<(TableId, u64)>, tables: &[TableId]) -> Commit<'static> {

@@ -13,7 +13,7 @@ use mnemon_disc::log::{Committer, Preparer};
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_platform::channel::{Receiver, channel};
-use mnemon_store::{ManualClock, Replica, Store, StoreConfig};
+use mnemon_store::{GroupId, ManualClock, Replica, Store, StoreConfig};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver as Awaited;
 
@@ -57,8 +57,8 @@ impl TestLinks {
 }
 
 impl Links for TestLinks {
-    fn group(&self) -> u32 {
-        0
+    fn group(&self) -> GroupId {
+        GroupId(0)
     }
 
     fn send(&self, to: u64, frame: Vec<u8>) {
@@ -194,7 +194,7 @@ impl Node {
         if directory.membership().is_none() {
             if self.identity <= self.founders {
                 let founders: Vec<_> = (1..=self.founders).map(member).collect();
-                directory.found((1, 0), self.number, &founders, &store).unwrap();
+                directory.found((1, GroupId(0)), self.number, &founders, &store).unwrap();
             } else {
                 directory.join(Membership { cluster: 1, member: self.number }, &[], &store).unwrap();
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_control::Garbage;
-use mnemon_store::{SchemaChange, Store};
+use mnemon_store::{GroupId, SchemaChange, Store};
 
 use super::StateMachine;
 use crate::placement::Groups;
@@ -21,7 +21,7 @@ impl StateMachine {
 
     /// Keeps the rows of the reserved placeholders, because this log may have lost the entries that opened them.
     pub(crate) fn spare_reserved_rows(&mut self) {
-        if self.group == 0 {
+        if self.group == GroupId(0) {
             Arc::make_mut(&mut self.deletions).recover(self.reserved.keys().copied().collect());
         }
     }
@@ -35,6 +35,6 @@ impl StateMachine {
     }
 }
 
-fn has_nodes(groups: &Groups, group: u32) -> bool {
+fn has_nodes(groups: &Groups, group: GroupId) -> bool {
     groups.placed.get(&group).is_some_and(|placed| !placed.nodes.is_empty())
 }

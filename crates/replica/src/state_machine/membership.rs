@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use mnemon_control::FormatLevel;
-use mnemon_store::{SchemaChange, StoreError, TableId};
+use mnemon_store::{GroupId, SchemaChange, StoreError, TableId};
 
 use super::{Effects, StateMachine, WriteLock};
 use crate::entry::Proposer;
@@ -60,7 +60,7 @@ impl StateMachine {
                 }
             }
             // A data group demotes only a member that is gone or is about to stop.
-            MemberChange::Demote(gone) if self.group > 0 => self.release_all(to, *gone)?,
+            MemberChange::Demote(gone) if self.group > GroupId(0) => self.release_all(to, *gone)?,
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;

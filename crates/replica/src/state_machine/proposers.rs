@@ -46,6 +46,8 @@ impl StateMachine {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_store::GroupId;
+
     use super::*;
     use crate::entry::Proposer;
     use crate::members::Member;
@@ -60,7 +62,7 @@ mod tests {
             made_at: 0,
             pipeline: None,
         };
-        let mut machine = StateMachine::with_members(1, &[member(1), member(2)]);
+        let mut machine = StateMachine::with_members(GroupId(1), &[member(1), member(2)]);
         assert!(machine.is_next(&first_of(2)));
         machine.members.remove(&2);
         machine.forget_removed();

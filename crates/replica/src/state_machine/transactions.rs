@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use mnemon_store::two_phase::{Claim, Claims, Groups, Stage, Step, TableIds, TransactionId, Unfinished};
-use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
+use mnemon_store::{Applied, Check, Commit, GroupId, Store, StoreError, TableId};
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -49,7 +49,7 @@ struct Holder {
 struct Prepared {
     index: u64,
     time_ms: u64,
-    primary: u32,
+    primary: GroupId,
     tables: TableIds,
     commit: ByteBuf,
 }
@@ -225,7 +225,7 @@ impl StateMachine {
         store: &Store,
         index: u64,
         id: TransactionId,
-        primary: u32,
+        primary: GroupId,
         encoded: ByteBuf,
     ) -> Result<(), StoreError> {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(&encoded)? };

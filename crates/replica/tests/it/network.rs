@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mnemon_disc::testing::FaultyDisc;
 use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing, TransferError};
-use mnemon_store::{Clock, Replica, Store, StoreConfig, SystemClock};
+use mnemon_store::{Clock, GroupId, Replica, Store, StoreConfig, SystemClock};
 use mnemon_table::Catalog;
 use mnemon_testkit::TableState;
 use parking_lot::{Mutex, MutexGuard};
@@ -44,8 +44,8 @@ impl TestLinks {
 }
 
 impl Links for TestLinks {
-    fn group(&self) -> u32 {
-        0
+    fn group(&self) -> GroupId {
+        GroupId::MAIN
     }
 
     fn send(&self, to: u64, frame: Vec<u8>) {
@@ -80,7 +80,7 @@ fn member(number: u64) -> Member {
 fn start(network: &Arc<Network>, in_ram: bool, config: StoreConfig, number: u64) -> Arc<RaftReplica> {
     let store = Store::new(config);
     let mut directory = GroupDirectory::on(Arc::new(FaultyDisc::new()), || [number as u8; 16]).unwrap();
-    directory.found((1, 0), number, &MEMBERS.map(member), &store).unwrap();
+    directory.found((1, GroupId(0)), number, &MEMBERS.map(member), &store).unwrap();
     let links = Arc::new(TestLinks { from: number, network: network.clone() });
     let timing = Timing { tick: Duration::from_millis(5), snapshot_bytes: 64 << 10, ..Timing::default() };
     let opening =

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use futures_util::future::join_all;
 use mnemon_platform::waits::Wait;
-use mnemon_store::group::{EVENTUAL_GROUP, slot_of};
+use mnemon_store::GroupId;
 use mnemon_table::cross_group::TrackedMessage;
 use mnemon_table::router::{Address, Peer, Protocol};
 use mnemon_table::{Catalog, TableError};
@@ -53,7 +53,7 @@ struct Batch {
 
 #[derive(Debug)]
 struct QueuedCall {
-    group: u32,
+    group: GroupId,
     kind: CallKind,
     bytes: Range<usize>,
     caller: Waiter,
@@ -140,7 +140,8 @@ async fn send_batch(catalog: Arc<Catalog>, batch: Arc<Mutex<Batch>>) {
         };
         // A message is answered as a whole, so reads do not travel with writes, nor one Raft group with
         // another. Eventual partitions never wait.
-        let group = if slot_of(call.group) == EVENTUAL_GROUP { EVENTUAL_GROUP } else { call.group };
+        let group =
+            if call.group.slot() == GroupId::EVENTUAL.slot() { GroupId::EVENTUAL } else { call.group };
         let message = messages.entry((peer.node(), group, call.kind));
         let message = message.or_insert_with(|| {
             let tracked =

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_platform::waits::Wait;
-use mnemon_store::Op;
+use mnemon_store::{GroupId, Op};
 use mnemon_table::Partitioned;
 use mnemon_table::router::{Address, Destination};
 use tokio::sync::oneshot;
@@ -62,7 +62,7 @@ enum Scope {
 pub(crate) struct Placed<'p> {
     pub(crate) of: &'p Arc<Partitioned>,
     pub(crate) index: usize,
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     pub(crate) slots: &'p [u16],
 }
 
@@ -233,7 +233,7 @@ impl Stretch {
 }
 
 impl Kind {
-    fn of(command: &Command, group: u32, layout: Option<&Arc<Partitioned>>) -> Self {
+    fn of(command: &Command, group: GroupId, layout: Option<&Arc<Partitioned>>) -> Self {
         Self::Commands {
             only_reads: command.has(flag::READONLY),
             group,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, Either, join_all};
+use mnemon_store::GroupId;
 use mnemon_table::router::{Outcome, Protocol, Rejected};
 use mnemon_table::{LocalTable, Table, TableError};
 
@@ -73,7 +74,7 @@ impl Host {
     }
 
     /// Returns each call's reply, or `None` if this node has no replica for it.
-    async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, u32)]) -> Vec<Option<Answer>> {
+    async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, GroupId)]) -> Vec<Option<Answer>> {
         // The calls arrived together, so they can share an executor and its read barriers.
         let mut executor = Executor::new(self, 0, Version::default());
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
@@ -114,7 +115,7 @@ impl Host {
     }
 
     /// This node's replica for each call, if it has one.
-    fn admit_and_prefetch(&self, calls: &[(CommandCall, u32)]) -> Vec<Option<Arc<Table>>> {
+    fn admit_and_prefetch(&self, calls: &[(CommandCall, GroupId)]) -> Vec<Option<Arc<Table>>> {
         let directory = self.catalog.directory();
         let tables: Vec<_> = calls.iter().map(|(call, group)| directory.admit(&call.to, *group)).collect();
         if calls.len() > 1 && !self.catalog.has_long_commits() {

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::GroupId;
 use mnemon_store::receipts::RequestId;
 use mnemon_table::DATABASES;
 use mnemon_table::cross_group::TrackedMessage;
@@ -111,7 +112,7 @@ pub(super) fn decode_calls(
     host: &Arc<Host>,
     protocol: Protocol,
     message: &[u8],
-) -> Option<Vec<(CommandCall, u32)>> {
+) -> Option<Vec<(CommandCall, GroupId)>> {
     let (Header { request, speaks_cluster }, mut message) = match protocol {
         Protocol::CommandsWithHeader => postcard::take_from_bytes(message).ok()?,
         _ => (Header::default(), message),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
 use mnemon_http::api::{Placement, Status};
+use mnemon_store::GroupId;
 use mnemon_table::Catalog;
 use tokio::time::sleep;
 
@@ -88,12 +89,12 @@ async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Fail
 }
 
 /// A group that has a directory on a machine, but no tables.
-pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<u32> {
+pub(crate) fn unused_group(cluster: &Cluster, node: usize) -> Option<GroupId> {
     let machine = &cluster.nodes[node].machine;
     let catalog = machine.program.lock().upgrade()?.catalog.clone();
     let kept =
         if has_forced_recovery(cluster) { catalog.directory().unreferenced_tables() } else { Vec::new() };
-    let is_unused = |group: &u32| {
+    let is_unused = |group: &GroupId| {
         catalog.directory().tables_of_group(*group).is_empty() && kept.iter().all(|(of, _)| of != group)
     };
     machine.disk.groups().into_iter().find(is_unused)

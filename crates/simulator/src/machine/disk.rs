@@ -14,6 +14,7 @@ use mnemon_disc::rows::RowTrees;
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::volume::Volume;
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, DiscFile, SyncWatch};
+use mnemon_store::GroupId;
 use parking_lot::Mutex;
 
 use super::fiber;
@@ -152,9 +153,9 @@ impl Disk {
     }
 
     /// The data groups that have a directory.
-    pub(crate) fn groups(&self) -> BTreeSet<u32> {
+    pub(crate) fn groups(&self) -> BTreeSet<GroupId> {
         let number = |path: &PathBuf| path.strip_prefix(GROUPS_DIRECTORY).ok()?.to_str()?.parse().ok();
-        self.state.directories.lock().keys().filter_map(number).collect()
+        self.state.directories.lock().keys().filter_map(number).map(GroupId).collect()
     }
 
     /// The size of the main group's latest snapshot, without its rows.

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mnemon_http::api::Placement;
-use mnemon_store::group::slot_of;
 use mnemon_testkit::scaled;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -65,7 +64,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     note("run", format_args!("{} groups in {replacements} replacements; sizes: {sizes:?}", groups.len()));
     let slots = cluster.scenario.settings.group_slots.expect("the scenario limits the slots");
     assert!(
-        groups.len() > slots as usize && groups.iter().all(|group| slot_of(*group) <= slots),
+        groups.len() > slots as usize && groups.iter().all(|group| group.slot().0 <= slots),
         "{groups:?}"
     );
     let (first, last) = (&sizes[0], &sizes[sizes.len() - 1]);
@@ -122,7 +121,7 @@ pub(crate) async fn check_reused_slot(cluster: &Rc<Cluster>) {
     retry(cluster, &format!("T.CREATE t {PLACEMENT}")).await;
     retry(cluster, "T.WRITE t [1,2]").await;
     let (expected, old, new) = (rows(cluster, "t").await, groups(ABSENT), groups(1));
-    assert!(old != new && slot_of(old[0]) == slot_of(new[0]), "{old:?} {new:?}");
+    assert!(old != new && old[0].slot() == new[0].slot(), "{old:?} {new:?}");
     drop(down);
     until_all_ready(cluster).await;
     assert_eq!(groups(ABSENT), new);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Shortage;
 use crate::event::TableId;
+use crate::group_id::GroupSlot;
 
 /// A write below this size can reuse the memory of deleted rows. A measurement is recent until this much is spent.
 pub(super) const SMALL_BYTES: usize = 1 << 20;
@@ -98,7 +99,7 @@ pub(super) struct Request {
     /// Whether the write is exempt from the row limit, and may use half of the reserve.
     pub(super) is_neutral: bool,
     /// The slot of the Raft group that will apply the write.
-    pub(super) group: Option<u32>,
+    pub(super) group: Option<GroupSlot>,
     /// The long strings that it leaves in that group.
     pub(super) lengths: Vec<(RowId, usize)>,
     /// The other nodes that will apply it.
@@ -156,7 +157,7 @@ pub(super) struct Ledger {
     proposed: i64,
     ignores_congestion: bool,
     /// A Raft group applies one write at a time, so its proposals share their scratch memory.
-    scratch: BTreeMap<u32, Maximum<i64>>,
+    scratch: BTreeMap<GroupSlot, Maximum<i64>>,
     lengths: BTreeMap<RowId, Maximum<usize>>,
     peers: BTreeMap<String, Report>,
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use super::*;
 use crate::bits::{BitAction, BitField, BitStep, Overflow};
 use crate::collection::{Collection, End, List};
+use crate::group_id::GroupId;
 use crate::op::ListStep;
 use crate::{
     Cause, Commit, ExpireWhen, Expiry, Kind, LocalReplica, ManualClock, Replica, Store, StoreConfig, TableId,
@@ -14,7 +15,7 @@ use crate::{
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1_000 * MIB;
 const RESERVE: u64 = 8 * MIB;
-const TABLE: TableId = TableId::of_group(1, 1);
+const TABLE: TableId = TableId::of_group(GroupId(1), 1);
 
 /// A process whose figures the test sets.
 #[derive(Default)]

@@ -8,15 +8,15 @@ use mnemon_disc::DataDirectory;
 use mnemon_disc::checkpoint::CheckpointOptions;
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, SchemaJob, Store, StoreConfig, TableId,
-    TableOp, TableOptions, When,
+    Cause, Check, Commit, Expiry, GroupId, IndexId, Kind, ManualClock, Op, SchemaJob, Store, StoreConfig,
+    TableId, TableOp, TableOptions, When,
 };
 use mnemon_term::{Record, Term};
 use mnemon_testkit::{Seed, TableState};
 
 use crate::step::record;
 
-const TABLE: TableId = TableId::of_group(1, 300);
+const TABLE: TableId = TableId::of_group(GroupId(1), 300);
 
 struct Member {
     store: Store,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_control::{AttemptId, JobLog};
-use mnemon_store::Group;
+use mnemon_store::{Group, GroupId};
 
 use crate::router::{ClusterView, Placing};
 use crate::schema::{Placement, Schema, Storage};
@@ -21,20 +21,25 @@ pub trait GroupAllocator: ClusterView {
     fn store_default_copies(&self, placement: &Placement) -> Placing<()>;
 
     /// Asks a member of the group to create the table.
-    fn create(&self, group: u32, schema: Schema) -> Placing<()>;
+    fn create(&self, group: GroupId, schema: Schema) -> Placing<()>;
 
     /// Moves a single-table group to the nodes of another placement. Returns `false` if those nodes already
     /// have a group, or if this one has or is getting another table.
-    fn move_group(&self, attempt: AttemptId, group: u32, table: &str, placement: &Placement)
-    -> Placing<bool>;
+    fn move_group(
+        &self,
+        attempt: AttemptId,
+        group: GroupId,
+        table: &str,
+        placement: &Placement,
+    ) -> Placing<bool>;
 
     /// Waits until a quorum of the voters that are assigned to a group has its rows. Fails with `NoQuorum` if too few
     /// of them can be reached.
-    fn await_rows(&self, group: u32) -> Placing<()>;
+    fn await_rows(&self, group: GroupId) -> Placing<()>;
 
     /// Waits until a quorum of the nodes that are assigned to a group has all writes that were acknowledged before
     /// the call. Fails with `NoQuorum` if too few of them respond.
-    fn await_quorum(&self, group: u32) -> Placing<()>;
+    fn await_quorum(&self, group: GroupId) -> Placing<()>;
 
     /// This node's replica of the main group, while it is running.
     fn job_log(&self) -> Option<Arc<dyn JobLog>>;
@@ -43,7 +48,7 @@ pub trait GroupAllocator: ClusterView {
 /// A group's number and local replica.
 pub struct GroupPlace {
     /// The group's number.
-    pub number: u32,
+    pub number: GroupId,
     /// This node's replica, if it has one.
     pub here: Option<Arc<dyn Group>>,
 }

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use mnemon_control::AttemptId;
-use mnemon_store::SchemaJob;
+use mnemon_store::{GroupId, SchemaJob};
 
 use super::Admin;
 use super::alter::record_change::RowMapping;
@@ -112,7 +112,7 @@ impl<'m> Migration<'m> {
 
     /// Waits until a quorum of each group's nodes has the rows written so far. The switch deletes the old rows, so
     /// one crash could otherwise lose the table.
-    async fn await_quorum(&self, groups: BTreeSet<u32>) -> Result<(), TableError> {
+    async fn await_quorum(&self, groups: BTreeSet<GroupId>) -> Result<(), TableError> {
         let mut waits = Vec::new();
         for group in groups {
             waits.push(self.admin.allocator(self.before.name())?.await_quorum(group));

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_platform::since_boot;
-use mnemon_store::{Clock, Holders, ReadHints, SchemaWatcher, Sink, Store, StoreConfig};
+use mnemon_store::{Clock, GroupId, Holders, ReadHints, SchemaWatcher, Sink, Store, StoreConfig};
 use tokio::time::sleep;
 
 use super::Catalog;
@@ -45,7 +45,7 @@ impl Catalog {
 
     /// Sets whether this node's replica of a group is about to be removed. If so, requests for its tables go
     /// to other nodes.
-    pub fn leave_group(&self, group: u32, leaving: bool) {
+    pub fn leave_group(&self, group: GroupId, leaving: bool) {
         if self.directory().is_leaving(group) != leaving {
             self.directory.write().leave_group(group, leaving);
         }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, Group, Op, Replica, Store, StoreError, TableId, TableOp, Unsynced,
+    Applied, Check, Commit, CommitResult, Group, GroupId, GroupSlot, Op, Replica, Store, StoreError, TableId,
+    TableOp, Unsynced,
 };
 
 use super::Catalog;
 use crate::diagnostics::Diagnostics;
-use crate::directory::{Directory, MAIN};
+use crate::directory::Directory;
 use crate::error::{TableError, unnamed};
 use crate::table::Table;
 
@@ -93,7 +94,7 @@ impl Catalog {
 
     /// Clears tables in several groups, with one commit per group.
     fn clear_by_groups(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        let mut parts: BTreeMap<Option<u32>, Vec<TableOp<'_>>> = BTreeMap::new();
+        let mut parts: BTreeMap<Option<GroupSlot>, Vec<TableOp<'_>>> = BTreeMap::new();
         for op in &commit.ops {
             parts.entry(op.table.slot()).or_default().push(op.clone());
         }
@@ -101,7 +102,7 @@ impl Catalog {
             (group, self.submit_commit(&mut Commit { ops, checks: Vec::new(), ..commit.clone() }))
         };
         let submitted: Vec<_> = parts.into_iter().map(submit).collect();
-        let order: Vec<Option<u32>> = commit.ops.iter().map(|op| op.table.slot()).collect();
+        let order: Vec<Option<GroupSlot>> = commit.ops.iter().map(|op| op.table.slot()).collect();
         CommitResult::Later(Box::pin(async move {
             let (mut last, mut outcomes, mut failed) = (None, BTreeMap::new(), None);
             for (group, answer) in submitted {
@@ -296,7 +297,7 @@ impl Catalog {
         // A handle has the ID of its placeholder once its rows have left. Rows written there would be lost.
         let is_placeholder =
             |table: &TableId| group.store().copy(*table).is_ok_and(|copy| copy.is_placeholder());
-        if shared.slot() == Some(MAIN)
+        if shared.is_in(GroupId::MAIN)
             && let Some(placeholder) = tables.clone().find(is_placeholder)
         {
             return Err(StoreError::WriteLocked(placeholder));

@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
-use mnemon_store::{GuardedChange, IndexId, NewTable, Store, TableId};
+use mnemon_store::{GroupId, GroupSlot, GuardedChange, IndexId, NewTable, Store, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::eventual::PartitionReplica;
@@ -17,11 +16,8 @@ use super::partitions::PartitionLayout;
 use crate::error::TableError;
 use crate::schema::{PARTITION_NUMBERS, Placement, Schema, partition_of};
 
-/// The main group, which includes all nodes.
-pub(crate) const MAIN: u32 = 0;
-
 /// The pseudo-group of a partitioned table or database. Its partitions have their own groups.
-pub(crate) const PARTITIONS: u32 = u32::MAX;
+pub(crate) const PARTITIONS: GroupId = GroupId(u32::MAX);
 /// The suffix of a replacement table's temporary name.
 pub(crate) const ASIDE: char = '~';
 /// The number in the name of a database's first partition. Names with lower numbers belong to user tables.
@@ -44,7 +40,7 @@ pub(crate) struct Located<S> {
     pub(crate) schema: S,
     /// The group that holds the rows, or 0 if this is not a placeholder.
     #[serde(default)]
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     /// The layout of a partitioned table or database. In older data directories, only databases have it. Serialized
     /// under its original name.
     #[serde(rename = "division", default, skip_serializing_if = "Option::is_none")]
@@ -58,7 +54,7 @@ pub(crate) struct Located<S> {
 }
 
 impl<S: Serialize> Located<S> {
-    pub(crate) fn new(schema: S, group: u32) -> Self {
+    pub(crate) fn new(schema: S, group: GroupId) -> Self {
         Self { schema, group, partition_layout: None, replicas: Vec::new(), placeholder: None }
     }
 
@@ -123,7 +119,7 @@ pub(crate) fn new_table(schema: &Schema) -> Result<NewTable, TableError> {
 pub(crate) fn new_rows(schema: &Schema, placeholder: Option<TableId>) -> Result<NewTable, TableError> {
     let mut new = new_table(schema)?;
     if placeholder.is_some() {
-        new.definition = Located { placeholder, ..Located::new(schema, MAIN) }.to_bytes()?;
+        new.definition = Located { placeholder, ..Located::new(schema, GroupId::MAIN) }.to_bytes()?;
     }
     Ok(new)
 }
@@ -147,7 +143,10 @@ pub(crate) fn tables_named(store: &Store, name: &str) -> impl Iterator<Item = Ta
 }
 
 /// The groups and names that the main group refers to, through open or reserved placeholders.
-pub(crate) fn claims(main: &Store, except: Option<TableId>) -> Result<BTreeSet<(u32, String)>, TableError> {
+pub(crate) fn claims(
+    main: &Store,
+    except: Option<TableId>,
+) -> Result<BTreeSet<(GroupId, String)>, TableError> {
     let mut claims = BTreeSet::new();
     for copy in main.copies().iter().filter(|copy| Some(copy.id()) != except) {
         let definition = copy.definition();
@@ -164,8 +163,8 @@ pub(crate) fn claims(main: &Store, except: Option<TableId>) -> Result<BTreeSet<(
 
 /// Derives a partition's group number from the ID of its placeholder. The number never collides with that of
 /// a Raft group. The partition's table is numbered like other eventually consistent tables.
-pub(crate) fn group_of_placeholder(placeholder: TableId) -> u32 {
-    placeholder.number() * GROUPS_MAX + EVENTUAL_GROUP
+pub(crate) fn group_of_placeholder(placeholder: TableId) -> GroupId {
+    GroupId(placeholder.number() * GroupSlot::COUNT + GroupId::EVENTUAL.0)
 }
 
 /// The index in `databases` for a table ID. A database has the same table number in every store.
@@ -252,9 +251,9 @@ mod tests {
 
     #[test]
     fn the_main_group_reads_the_location_of_a_placeholder() {
-        let definition = Located::new(Schema::builder("t").build().unwrap(), 7).to_bytes().unwrap();
+        let definition = Located::new(Schema::builder("t").build().unwrap(), GroupId(7)).to_bytes().unwrap();
         let garbage = mnemon_control::Garbage::of(TableId(1), &definition, true).unwrap();
-        assert_eq!((garbage.group, garbage.name.as_str()), (7, "t"));
+        assert_eq!((garbage.group, garbage.name.as_str()), (GroupId(7), "t"));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Group, StoreError, TableId};
+use mnemon_store::{Group, GroupId, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::Directory;
@@ -72,13 +72,13 @@ impl Directory {
     /// The groups of all eventual partitions. [`Catalog::watch_tables`](crate::Catalog::watch_tables) signals changes to them or
     /// their replicas.
     #[must_use]
-    pub fn eventual_partitions(&self) -> Vec<u32> {
+    pub fn eventual_partitions(&self) -> Vec<GroupId> {
         self.eventual.keys().copied().collect()
     }
 
     /// Returns the eventual partition with this group number.
     #[must_use]
-    pub fn eventual_partition(&self, group: u32) -> Option<Arc<EventualPartition>> {
+    pub fn eventual_partition(&self, group: GroupId) -> Option<Arc<EventualPartition>> {
         self.eventual.get(&group).cloned()
     }
 

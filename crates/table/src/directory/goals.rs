@@ -1,7 +1,6 @@
 //! The *goals* of partitioned and eventual tables. These have no single log, so their placeholder has their settings.
 
-use mnemon_store::TableId;
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::{GroupId, TableId};
 
 use super::Directory;
 use super::encoding::{DATABASE_NAMES, PARTITIONS, StoredDefinition, database_number, table_of_partition};
@@ -11,7 +10,7 @@ impl Directory {
     /// The placeholder that holds a table's goal, if the table has one.
     pub(super) fn goal_placeholder(&self, name: &str) -> Option<TableId> {
         let placeholder = self.placeholder(name)?;
-        let has_goal = [PARTITIONS, EVENTUAL_GROUP].contains(&placeholder.group);
+        let has_goal = [PARTITIONS, GroupId::EVENTUAL].contains(&placeholder.group);
         (has_goal && database_number(name).is_none()).then_some(placeholder.id)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::TableId;
+use mnemon_store::{GroupId, TableId};
 
 use super::encoding::{
     DATABASE_NAMES, FIRST_SHARED_NUMBER, PART, PARTITIONS, database_number, parent_of, partition_number,
@@ -64,7 +64,7 @@ impl Directory {
     }
 
     /// Returns the error for using a partitioned table or database as a single table.
-    pub(crate) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
+    pub(crate) fn is_divided(&self, name: &str, group: GroupId) -> Option<TableError> {
         let cause = match database_number(name) {
             Some(_) => {
                 "the database is partitioned, so it cannot be used as a table; SELECT it and use key commands such as GET and SET"
@@ -136,7 +136,7 @@ impl Directory {
 
     /// The group of each partition that is reserved or open, but is not part of its table's current layout.
     #[must_use]
-    pub fn groups_of_staged_partitions(&self) -> Vec<u32> {
+    pub fn groups_of_staged_partitions(&self) -> Vec<GroupId> {
         let is_staged = |name: &str| parent_of(name).is_some() && self.whole_of(name).is_none();
         let claims = self.group_claims().unwrap_or_default().into_iter();
         claims.filter(|(_, name)| is_staged(name)).map(|(group, _)| group).collect()

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::TableId;
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::{GroupId, TableId};
 
 use super::encoding::{PARTITIONS, claims, database_number};
 use super::{Directory, Placeholder, sorted};
@@ -28,7 +27,7 @@ impl Directory {
 
     /// Returns a table's data group, whether or not this node has a replica.
     #[must_use]
-    pub fn group_of(&self, name: &str) -> Option<u32> {
+    pub fn group_of(&self, name: &str) -> Option<GroupId> {
         Some(self.placeholder(name)?.group)
     }
 
@@ -49,19 +48,19 @@ impl Directory {
 
     /// Returns a table's data group if this node has no replica.
     #[must_use]
-    pub fn remote_group(&self, name: &str) -> Option<u32> {
+    pub fn remote_group(&self, name: &str) -> Option<GroupId> {
         self.group_of(name).filter(|group| !self.has_copy(name, *group))
     }
 
     /// Returns a table's data group if this node has a replica.
     #[must_use]
-    pub fn placed_here(&self, name: &str) -> Option<u32> {
+    pub fn placed_here(&self, name: &str) -> Option<GroupId> {
         let group = self.group_of(name)?;
         self.has_copy(name, group).then_some(group)
     }
 
     /// Whether this node serves the named table from its replica of `group`.
-    fn has_copy(&self, name: &str, group: u32) -> bool {
+    fn has_copy(&self, name: &str, group: GroupId) -> bool {
         let is_served = |table: &Arc<Table>| {
             table.id().is_in(group)
                 && !table.is_dropped()
@@ -72,7 +71,7 @@ impl Directory {
 
     /// Whether this node is about to remove its replica of a group.
     #[must_use]
-    pub fn is_leaving(&self, group: u32) -> bool {
+    pub fn is_leaving(&self, group: GroupId) -> bool {
         self.leaving.contains_key(&group)
     }
 
@@ -100,12 +99,12 @@ impl Directory {
 
     /// The sorted names of the tables in a data group.
     #[must_use]
-    pub fn tables_of_group(&self, group: u32) -> Vec<String> {
+    pub fn tables_of_group(&self, group: GroupId) -> Vec<String> {
         sorted(self.placeholders().filter(|(_, of)| of.group == group).map(|(name, _)| name))
     }
 
     /// Returns the error for a table that has no replica on this node.
-    pub(crate) fn no_copy(&self, name: &str, group: u32) -> TableError {
+    pub(crate) fn no_copy(&self, name: &str, group: GroupId) -> TableError {
         if let Some(divided) = self.is_divided(name, group) {
             return divided;
         }
@@ -177,7 +176,7 @@ impl Directory {
     /// The replica on which to run a call from another node. Returns `None` if this node has no replica, or
     /// disagrees with the caller about the table's layout or group.
     #[must_use]
-    pub fn admit(&self, to: &Destination, callers_group: u32) -> Option<Arc<Table>> {
+    pub fn admit(&self, to: &Destination, callers_group: GroupId) -> Option<Arc<Table>> {
         match self.locate(to) {
             Location::Here { table, group } if group == Some(callers_group) => Some(table),
             _ => None,
@@ -193,7 +192,7 @@ impl Directory {
     /// Whether no node is assigned a replica of this unpartitioned table or partition.
     pub(crate) fn has_no_replica(&self, name: &str) -> bool {
         match self.remote_group(name) {
-            Some(PARTITIONS | EVENTUAL_GROUP) => false,
+            Some(PARTITIONS | GroupId::EVENTUAL) => false,
             Some(group) => {
                 self.router.require_cluster(name).is_ok_and(|cluster| cluster.nodes(group).is_empty())
             }
@@ -242,7 +241,7 @@ impl Directory {
 
     /// The Raft group that has a destination's rows. `None` if they are local or eventual, or cannot be found.
     #[must_use]
-    pub fn raft_group(&self, to: &Destination) -> Option<u32> {
+    pub fn raft_group(&self, to: &Destination) -> Option<GroupId> {
         let group = match self.locate(to) {
             Location::Here { group, .. } => group?,
             Location::Remote { group } => group,
@@ -251,8 +250,10 @@ impl Directory {
         self.is_raft_group(group).then_some(group)
     }
 
-    pub(crate) fn is_raft_group(&self, group: u32) -> bool {
-        self.router.cluster().is_some() && group != EVENTUAL_GROUP && self.eventual_partition(group).is_none()
+    pub(crate) fn is_raft_group(&self, group: GroupId) -> bool {
+        self.router.cluster().is_some()
+            && group != GroupId::EVENTUAL
+            && self.eventual_partition(group).is_none()
     }
 
     /// The nodes that are assigned a replica. The actual replicas may be ahead of this or behind it.
@@ -265,7 +266,7 @@ impl Directory {
                 "it is partitioned, so the cluster places its copies; to change their number, use \
                  `Node::partition_table` (command: T.PLACE table PARTITIONS n COPIES n)"
             }
-            Some(group) if group != EVENTUAL_GROUP => {
+            Some(group) if group != GroupId::EVENTUAL => {
                 return Ok(self.router.require_cluster(name)?.storages(group));
             }
             _ if self.replica(name)?.is_shared() => {
@@ -313,7 +314,7 @@ impl Directory {
     ///
     /// # Errors
     /// `Unsupported` outside a cluster; `BadSchema` if a placeholder cannot be read.
-    pub fn shares_group(&self, table: &str, group: u32) -> Result<bool, TableError> {
+    pub fn shares_group(&self, table: &str, group: GroupId) -> Result<bool, TableError> {
         let claims = claims(self.groups.main(table)?.store(), None)?;
         Ok(claims.iter().any(|(of, name)| *of == group && name != table))
     }
@@ -322,7 +323,7 @@ impl Directory {
     ///
     /// # Errors
     /// Same as [`shares_group`](Self::shares_group).
-    pub fn group_claims(&self) -> Result<Vec<(u32, String)>, TableError> {
+    pub fn group_claims(&self) -> Result<Vec<(GroupId, String)>, TableError> {
         Ok(claims(self.groups.main("")?.store(), None)?.into_iter().collect())
     }
 }

@@ -3,7 +3,7 @@
 //! A node applies the main group's log and a data group's log independently, so either can be ahead. A table
 //! is served only while the placeholder that this node knows refers to it.
 
-use mnemon_store::TableId;
+use mnemon_store::{GroupId, TableId};
 
 use super::Directory;
 
@@ -19,35 +19,35 @@ pub(super) struct OpenedTable {
 
 impl Directory {
     /// The table that is open under a name in a group, whether or not a placeholder refers to it.
-    pub(crate) fn opened_table(&self, group: u32, name: &str) -> Option<TableId> {
+    pub(crate) fn opened_table(&self, group: GroupId, name: &str) -> Option<TableId> {
         Some(self.opened.get(&(group, name.to_owned()))?.id)
     }
 
     /// Like `opened_table`, if the placeholder names this group. Also returns whether it refers to that table.
-    fn candidate(&self, group: u32, name: &str) -> Option<(TableId, bool)> {
+    fn candidate(&self, group: GroupId, name: &str) -> Option<(TableId, bool)> {
         let placeholder = self.placeholder(name).filter(|placeholder| placeholder.group == group)?;
         let opened = self.opened.get(&(group, name.to_owned()))?;
         Some((opened.id, opened.placeholder.is_none_or(|id| id == placeholder.id)))
     }
 
     /// The table in this group that the placeholder of this name refers to.
-    pub(crate) fn referenced_table(&self, group: u32, name: &str) -> Option<TableId> {
+    pub(crate) fn referenced_table(&self, group: GroupId, name: &str) -> Option<TableId> {
         self.candidate(group, name).and_then(|(id, is_referenced)| is_referenced.then_some(id))
     }
 
     /// The table that is open under `name` in `group`, if a newer table of that group has taken the name.
-    pub(crate) fn superseded_table(&self, group: u32, name: &str) -> Option<TableId> {
+    pub(crate) fn superseded_table(&self, group: GroupId, name: &str) -> Option<TableId> {
         self.candidate(group, name).and_then(|(id, is_referenced)| (!is_referenced).then_some(id))
     }
 
     /// Whether a table is open under a name in a group, and the placeholder that this node knows does not refer to it.
-    pub(crate) fn is_unreferenced(&self, group: u32, name: &str) -> bool {
+    pub(crate) fn is_unreferenced(&self, group: GroupId, name: &str) -> bool {
         self.opened_table(group, name) != self.referenced_table(group, name)
     }
 
     /// The groups and names of the tables in this node's data groups that no placeholder refers to.
     #[must_use]
-    pub fn unreferenced_tables(&self) -> Vec<(u32, String)> {
+    pub fn unreferenced_tables(&self) -> Vec<(GroupId, String)> {
         self.opened.keys().filter(|(group, name)| self.is_unreferenced(*group, name)).cloned().collect()
     }
 }

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::{Durability, Kind, LoadProgress, StoreError, TableId, TableReplica};
+use mnemon_store::{Durability, GroupId, Kind, LoadProgress, StoreError, TableId, TableReplica};
 
 use super::hash_scan::cursor_at;
-use crate::directory::MAIN;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 
@@ -74,7 +73,7 @@ impl TableVersion {
         // An empty database stays closed until this node knows whether the cluster replicates it.
         if self.is_database()
             && !self.stored.copy.needs_disc_load()
-            && let Some(damage) = self.router.damage_error(&self.name(), MAIN)
+            && let Some(damage) = self.router.damage_error(&self.name(), GroupId::MAIN)
         {
             return damage;
         }

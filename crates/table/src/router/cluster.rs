@@ -6,11 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{Group, StoreError, TableId};
+use mnemon_store::{Group, GroupId, GroupSlot, StoreError, TableId};
 
 use super::Router;
-use crate::directory::MAIN;
 use crate::error::TableError;
 use crate::schema::{Placement, Storage};
 
@@ -21,26 +19,26 @@ pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>
 pub trait ClusterView: Send + Sync {
     /// Whether the group has this placement, according to this node's replica of the main group. Returns
     /// `false` if this node is the group's only node and is about to lose the rows, by leaving or stopping.
-    fn has_placement(&self, group: u32, placement: &Placement) -> bool;
+    fn has_placement(&self, group: GroupId, placement: &Placement) -> bool;
 
     /// This node's replica of a Raft group, once it has the group's state.
-    fn replica(&self, group: u32) -> Option<Arc<dyn Group>>;
+    fn replica(&self, group: GroupId) -> Option<Arc<dyn Group>>;
 
     /// The numbers of the Raft groups that have a replica on this node.
-    fn groups_here(&self) -> Vec<u32>;
+    fn groups_here(&self) -> Vec<GroupId>;
 
     /// The number of the Raft group that has this slot now.
-    fn group_in_slot(&self, slot: u32) -> Option<u32>;
+    fn group_in_slot(&self, slot: GroupSlot) -> Option<GroupId>;
 
     /// Whether a Raft group has no quorum without the nodes that have stopped, or are about to.
-    fn is_stopping(&self, group: u32) -> bool;
+    fn is_stopping(&self, group: GroupId) -> bool;
 
     /// How a Raft group is stored. A group that is lost or unknown has no nodes. `None` if this node is stopping.
-    fn redundancy(&self, group: u32) -> Option<Redundancy>;
+    fn redundancy(&self, group: GroupId) -> Option<Redundancy>;
 
     /// The Raft groups that have no quorum until an operator gives up or repairs their damaged replicas, each with a
     /// description that names the files.
-    fn damaged_groups(&self) -> BTreeMap<u32, String>;
+    fn damaged_groups(&self) -> BTreeMap<GroupId, String>;
 
     /// The cluster's format level, as far as this node knows.
     fn format_level(&self) -> FormatLevel;
@@ -71,13 +69,13 @@ pub trait ClusterView: Send + Sync {
     fn has_peer_stopped(&self, node: u128) -> bool;
 
     /// The names of the nodes that have the group.
-    fn nodes(&self, group: u32) -> Vec<String>;
+    fn nodes(&self, group: GroupId) -> Vec<String>;
 
     /// The names of the nodes that have a Raft group, each with the storage of its replica.
-    fn storages(&self, group: u32) -> Vec<(String, Storage)>;
+    fn storages(&self, group: GroupId) -> Vec<(String, Storage)>;
 
     /// Whether this node is assigned a replica of the group.
-    fn is_to_be_here(&self, group: u32) -> bool;
+    fn is_to_be_here(&self, group: GroupId) -> bool;
 }
 
 /// How a group is stored. A greater value survives more failures.
@@ -93,19 +91,21 @@ pub struct Redundancy {
 
 impl Router {
     /// The number of a table's group, or `None` for a local table.
-    pub(crate) fn group_of_id(&self, table: TableId) -> Option<u32> {
+    pub(crate) fn group_of_id(&self, table: TableId) -> Option<GroupId> {
         table.slot().map(|slot| self.group_in_slot(slot))
     }
 
     /// The number of the group in a slot. For a free slot, that of a retired group, which refuses all requests.
-    pub(crate) fn group_in_slot(&self, slot: u32) -> u32 {
+    pub(crate) fn group_in_slot(&self, slot: GroupSlot) -> GroupId {
         // The slots of the main group and of eventual tables are never reused.
-        let cluster = (slot != MAIN && slot != EVENTUAL_GROUP).then(|| self.cluster()).flatten();
-        cluster.and_then(|cluster| cluster.group_in_slot(slot)).unwrap_or(slot)
+        let cluster = (slot != GroupId::MAIN.slot() && slot != GroupId::EVENTUAL.slot())
+            .then(|| self.cluster())
+            .flatten();
+        cluster.and_then(|cluster| cluster.group_in_slot(slot)).unwrap_or(slot.first_group())
     }
 
     /// The error for a table whose group is [damaged](ClusterView::damaged_groups), if it is.
-    pub(crate) fn damage_error(&self, table: &str, group: u32) -> Option<TableError> {
+    pub(crate) fn damage_error(&self, table: &str, group: GroupId) -> Option<TableError> {
         let cause = self.cluster()?.damaged_groups().remove(&group)?;
         Some(TableError::Damaged { table: table.to_owned(), cause })
     }

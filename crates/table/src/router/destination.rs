@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::TableId;
+use mnemon_store::{GroupId, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::directory::{Partitioned, SLOTS};
@@ -108,11 +108,11 @@ pub struct Address {
     /// The table or partition.
     pub to: Destination,
     /// The replication group.
-    pub group: u32,
+    pub group: GroupId,
 }
 
 impl Address {
-    pub(super) fn new(to: Destination, group: u32) -> Self {
+    pub(super) fn new(to: Destination, group: GroupId) -> Self {
         Self { to, group }
     }
 }
@@ -125,12 +125,12 @@ pub enum Location {
         /// The replica.
         table: Arc<Table>,
         /// Its replication group, or `None` for a local table.
-        group: Option<u32>,
+        group: Option<GroupId>,
     },
     /// Only other nodes have replicas, or the lease of the local one has expired.
     Remote {
         /// Their replication group.
-        group: u32,
+        group: GroupId,
     },
     /// The rows cannot be found at present.
     Missing(TableError),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use mnemon_store::{CommitResult, Group, StoreError, TableId};
+use mnemon_store::{CommitResult, Group, GroupId, StoreError, TableId};
 use mnemon_term::Term;
 use parking_lot::Mutex;
 
@@ -15,7 +15,7 @@ use super::local_move::LocalMove;
 use super::remote::{Reply, Request};
 use super::{Outcome, Rejected};
 use crate::catalog::Catalog;
-use crate::directory::{MAIN, aside, parent_of};
+use crate::directory::{aside, parent_of};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::prepared::Prepared;
@@ -244,7 +244,7 @@ impl TableVersion {
     /// knows for certain; the table's own group sees only the write lock that starts a move.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
-        self.is_write_locked() && self.id().slot().is_some_and(|group| group != MAIN)
+        self.is_write_locked() && self.id().is_shared() && !self.id().is_in(GroupId::MAIN)
     }
 
     /// Like `caught_up`, but completes synchronously if no other node has to be contacted.

@@ -11,7 +11,7 @@ mod sessions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mnemon_store::Replica;
+use mnemon_store::{GroupId, Replica};
 
 use super::Destination;
 use super::partitioned::Merge;
@@ -42,8 +42,8 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(crate) fn new(group: u32, partitions: Option<Arc<Partitioned>>) -> Self {
-        Self { group: AtomicU32::new(group), partitions }
+    pub(crate) fn new(group: GroupId, partitions: Option<Arc<Partitioned>>) -> Self {
+        Self { group: AtomicU32::new(group.0), partitions }
     }
 
     /// The error for an operation that needs local rows.
@@ -61,13 +61,13 @@ impl Remote {
     }
 
     /// The replication group that holds the rows.
-    pub(crate) fn group(&self) -> u32 {
-        self.group.load(Ordering::SeqCst)
+    pub(crate) fn group(&self) -> GroupId {
+        GroupId(self.group.load(Ordering::SeqCst))
     }
 
     /// Records that the rows have moved to another group.
-    pub(crate) fn set_group(&self, group: u32) {
-        self.group.store(group, Ordering::SeqCst);
+    pub(crate) fn set_group(&self, group: GroupId) {
+        self.group.store(group.0, Ordering::SeqCst);
     }
 }
 

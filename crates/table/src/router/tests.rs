@@ -20,15 +20,15 @@ impl Transport for TwoReplicas {
         0
     }
 
-    fn replicas(&self, _: u32) -> Vec<u128> {
+    fn replicas(&self, _: GroupId) -> Vec<u128> {
         vec![1, 2]
     }
 
-    fn other_nodes(&self, _: u32) -> Vec<u128> {
+    fn other_nodes(&self, _: GroupId) -> Vec<u128> {
         vec![0]
     }
 
-    fn send(&self, _: u128, _: u32, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+    fn send(&self, _: u128, _: GroupId, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
         Box::pin(async { Err(StoreError::OutcomeUnknown("the connection was lost".to_owned()).into()) })
     }
 
@@ -36,11 +36,11 @@ impl Transport for TwoReplicas {
         QUORUM_WAIT
     }
 
-    fn is_down(&self, _: u32) -> bool {
+    fn is_down(&self, _: GroupId) -> bool {
         false
     }
 
-    fn describe_outage(&self, _: u32) -> String {
+    fn describe_outage(&self, _: GroupId) -> String {
         String::new()
     }
 }
@@ -66,7 +66,7 @@ impl Call for Scripted {
     }
 
     fn locate(&self) -> Location {
-        if self.outcomes.is_empty() { Location::Outdated } else { Location::Remote { group: 1 } }
+        if self.outcomes.is_empty() { Location::Outdated } else { Location::Remote { group: GroupId(1) } }
     }
 
     fn only_reads(&self) -> bool {
@@ -211,8 +211,12 @@ async fn a_call_in_a_session_is_sent_only_to_its_holder() {
         let call = TableCall::new(table.clone(), to.clone(), request.clone(), Arc::clone(&table.schema()));
         let call = call.pin_to(Some(holder));
         for (node, expected) in [1, 2].into_iter().zip(expected) {
-            let reply =
-                call.run_on(Peer::new(Arc::new(TwoReplicas), node, 1), Address::new(to.clone(), 1)).await;
+            let reply = call
+                .run_on(
+                    Peer::new(Arc::new(TwoReplicas), node, GroupId(1)),
+                    Address::new(to.clone(), GroupId(1)),
+                )
+                .await;
             assert_eq!(reply.as_ref().map(TableCall::outcome), expected, "{holder:?} on node {node}");
         }
     }

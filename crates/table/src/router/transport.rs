@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_store::GroupId;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Placing;
@@ -32,23 +33,29 @@ pub trait Transport: Send + Sync {
     fn own_node(&self) -> u128;
 
     /// The reachable nodes that are assigned a replica of the group, in the same order on every node.
-    fn replicas(&self, group: u32) -> Vec<u128>;
+    fn replicas(&self, group: GroupId) -> Vec<u128>;
 
     /// The reachable nodes that are not assigned a replica of the group.
-    fn other_nodes(&self, group: u32) -> Vec<u128>;
+    fn other_nodes(&self, group: GroupId) -> Vec<u128>;
 
     /// Sends a request that concerns a group, at most once. The result is `None` if the node did not run it, and otherwise its reply,
     /// `OutcomeUnknown` or `TooLarge`.
-    fn send(&self, node: u128, group: u32, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>>;
+    fn send(
+        &self,
+        node: u128,
+        group: GroupId,
+        protocol: Protocol,
+        request: Vec<u8>,
+    ) -> Placing<Option<Vec<u8>>>;
 
     /// How long a request waits for a quorum.
     fn quorum_wait(&self) -> Duration;
 
     /// Whether all nodes of the group have been unreachable for longer than [`quorum_wait`](Self::quorum_wait).
-    fn is_down(&self, group: u32) -> bool;
+    fn is_down(&self, group: GroupId) -> bool;
 
     /// The error message for a request that no node of the group has run.
-    fn describe_outage(&self, group: u32) -> String;
+    fn describe_outage(&self, group: GroupId) -> String;
 }
 
 /// Another node, on which the router has decided to try a call.
@@ -56,11 +63,11 @@ pub trait Transport: Send + Sync {
 pub struct Peer {
     transport: Arc<dyn Transport>,
     node: u128,
-    group: u32,
+    group: GroupId,
 }
 
 impl Peer {
-    pub(super) fn new(transport: Arc<dyn Transport>, node: u128, group: u32) -> Self {
+    pub(super) fn new(transport: Arc<dyn Transport>, node: u128, group: GroupId) -> Self {
         Self { transport, node, group }
     }
 

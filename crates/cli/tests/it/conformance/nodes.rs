@@ -150,7 +150,7 @@ impl Nodes {
                 match catalog.directory().eventual_partition(group) {
                     Some(partition) => ids.extend(partition.replicas.iter().map(|of| of.id)),
                     None => ids.extend(
-                        catalog.directory().partition_here(name).map(|_| u64::from(group) << 8 | index),
+                        catalog.directory().partition_here(name).map(|_| u64::from(group.0) << 8 | index),
                     ),
                 }
             }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use mnemon_links::{BoxFuture, Handler, Links, LinksConfig, NodeId, Peer};
 use mnemon_replica::{Links as _, Member};
+use mnemon_store::GroupId;
 use tokio::time::{Instant, interval};
 
 use super::neighbours;
-use crate::network::group_links::{GroupLinks, MAIN};
+use crate::network::group_links::GroupLinks;
 use crate::network::peers::Peers;
 use crate::network::sightings::GOSSIP_MESSAGE;
 
@@ -55,7 +56,7 @@ impl TestCluster {
         for peers in &all {
             // Otherwise each node would start by connecting to all others.
             peers.links().keep(Some(BTreeSet::new()));
-            GroupLinks::new(peers, MAIN).members_changed(&members);
+            GroupLinks::new(peers, GroupId::MAIN).members_changed(&members);
         }
         Self(all)
     }

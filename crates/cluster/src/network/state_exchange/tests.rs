@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mnemon_links::{BoxFuture, Handler, Links, LinksConfig};
 use mnemon_replica::{Links as _, Member};
+use mnemon_store::GroupId;
 
 use super::*;
-use crate::network::group_links::{GroupLinks, MAIN};
+use crate::network::group_links::GroupLinks;
 use crate::network::node_state::{Duty, Goal};
 
 const LEAVING: Phase = Phase::Draining(Goal::Leave);
@@ -60,7 +61,7 @@ fn set_members(all: &[&Arc<Peers>]) {
         address: peers.links().local_addr().to_string(),
     };
     let members = Vec::from_iter(all.iter().map(member));
-    all.iter().for_each(|peers| GroupLinks::new(peers, MAIN).members_changed(&members));
+    all.iter().for_each(|peers| GroupLinks::new(peers, GroupId::MAIN).members_changed(&members));
 }
 
 /// Lets `sender` send what is due until the condition holds.

@@ -9,12 +9,12 @@ use std::time::Duration;
 use mnemon_api::Failure;
 use mnemon_control::FormatLevel;
 use mnemon_replica::RaftReplica;
+use mnemon_store::GroupId;
 use tokio::time::{sleep, timeout};
 
 use crate::membership::format_level;
 use crate::membership::leaving::refused;
 use crate::membership::standing::REPLY_WITHIN;
-use crate::network::group_links::MAIN;
 use crate::network::wire::Request;
 use crate::replicas::groups::{CHECK_INTERVAL, GroupController};
 
@@ -26,7 +26,7 @@ pub(super) async fn recover_damaged_groups(
     main: &RaftReplica,
 ) -> Result<bool, Failure> {
     let reports = controller.peers.damage.all().into_iter().map(|(_, report)| report);
-    let blocked = reports.filter(|of| of.group != MAIN && of.is_blocked && !of.intact.is_empty());
+    let blocked = reports.filter(|of| of.group != GroupId::MAIN && of.is_blocked && !of.intact.is_empty());
     let groups = BTreeSet::from_iter(blocked.map(|report| report.group));
     if groups.is_empty() {
         return Ok(false);

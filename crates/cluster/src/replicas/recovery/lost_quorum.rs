@@ -15,7 +15,7 @@ use mnemon_links::NodeId;
 use mnemon_replica::{
     GroupStorage, LogSummary, LossCause, Member, Placed, RaftReplica, RegistryChange, Status, Survivors,
 };
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::TableError;
 
 use crate::network::group_links::GroupCopy;
@@ -108,7 +108,7 @@ impl GroupController {
     pub(crate) async fn end_own_turn(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<(), String> {
         let Some(member) = placed.registry.member_on(self.peers.own().0) else { return Ok(()) };
@@ -158,7 +158,7 @@ impl GroupController {
     pub(crate) async fn abandon_if_lost(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<bool, String> {
         if self.stable_survey(main, group, placed, |holdings| logs_of(holdings).is_empty()).await?.is_none() {
@@ -168,7 +168,7 @@ impl GroupController {
         let tables = self.catalog.directory().tables_of_group(group).join(", ");
         tracing::warn!(
             name: "lost_tables",
-            group,
+            group = group.0,
             tables,
             "all replicas of these tables are lost; drop the tables or restore them from a backup"
         );
@@ -180,7 +180,7 @@ impl GroupController {
     async fn stable_survey(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
         condition: impl Fn(&[Holding]) -> bool,
     ) -> Result<Option<Vec<Holding>>, String> {

@@ -12,7 +12,7 @@ use mnemon_replica::{
     GroupDirectory, LossCause, Member, Membership, Placed, RaftReplica, RegistryChange, ReplicaPhase,
     ReplicaRegistry, Status,
 };
-use mnemon_store::{Group, Replica as _};
+use mnemon_store::{Group, GroupId, Replica as _};
 
 use crate::membership::changes::remove;
 use crate::membership::joining::blocking;
@@ -27,7 +27,7 @@ const ADD_WITHIN: Duration = Duration::from_millis(200);
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
 /// Proposes a change. An outdated one is not an error: the caller's next step sees the current registry.
-async fn propose(main: &RaftReplica, group: u32, change: RegistryChange) -> Result<bool, String> {
+async fn propose(main: &RaftReplica, group: GroupId, change: RegistryChange) -> Result<bool, String> {
     main.change_registry(group, change).await.map_err(|cause| cause.to_string())
 }
 
@@ -52,7 +52,7 @@ async fn until_applied(replica: &RaftReplica, index: u64) -> Result<(), String> 
 }
 
 /// Whether the main group has lost the registration of a member, which only its forced recovery can cause.
-async fn is_unknown(main: &RaftReplica, group: u32, member: u64) -> Result<bool, String> {
+async fn is_unknown(main: &RaftReplica, group: GroupId, member: u64) -> Result<bool, String> {
     let is_ahead =
         || main.groups().borrow().get(&group).is_some_and(|placed| member > placed.registry.last_member);
     if is_ahead() {
@@ -72,7 +72,7 @@ impl GroupController {
     pub(crate) async fn reconcile_ram_group(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<(), String> {
         let Some(copy) = self.copies.get(group) else {
@@ -113,7 +113,7 @@ impl GroupController {
                 .map_err(|cause| cause.to_string())?;
             tracing::warn!(
                 name: "ram_recovery",
-                group,
+                group = group.0,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
             let (_, last_index) = copy.member.last_entry();
@@ -138,7 +138,12 @@ impl GroupController {
     }
 
     /// Releases this node's earlier replica. Then registers and opens a new one, if the node is to have one.
-    async fn open_ram_replica(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+    async fn open_ram_replica(
+        &self,
+        main: &RaftReplica,
+        group: GroupId,
+        placed: &Placed,
+    ) -> Result<(), String> {
         let (own, registry) = (self.peers.own().0, &placed.registry);
         if let Some(member) = registry.member_on(own) {
             let release = RegistryChange::Release { generation: registry.generation, member };
@@ -188,7 +193,7 @@ impl GroupController {
         prepared.map_err(|cause| cause.to_string())?;
         let replica = self.open(group, directory, (store, clock), true).await?;
         if is_refounded {
-            tracing::warn!(name: "lost_ram_group", group, "all replicas of a group of RAM tables were lost, so the tables are empty");
+            tracing::warn!(name: "lost_ram_group", group = group.0, "all replicas of a group of RAM tables were lost, so the tables are empty");
             return self.recreate_tables(group, replica).await;
         }
         Ok(())
@@ -196,14 +201,14 @@ impl GroupController {
 
     /// Retries until all tables exist or the replica has closed. The replica must be kept after a failure, because the tables that already exist
     /// may have acknowledged writes. Waiting delays no other step, since they all need the main group too.
-    async fn recreate_tables(&self, group: u32, replica: Arc<RaftReplica>) -> Result<(), String> {
+    async fn recreate_tables(&self, group: GroupId, replica: Arc<RaftReplica>) -> Result<(), String> {
         let (tables_group, mut reported): (Arc<dyn Group>, _) = (replica.clone(), None);
         while let Err(cause) = self.catalog.admin().make_tables_again(group, &tables_group).await {
             if replica.closed().is_some() {
                 return Err(cause.to_string());
             }
             if reported.as_ref() != Some(&cause) {
-                tracing::warn!(group, %cause, "cannot recreate the lost RAM tables yet; retrying");
+                tracing::warn!(group = group.0, %cause, "cannot recreate the lost RAM tables yet; retrying");
                 reported = Some(cause);
             }
             tokio::time::sleep(RETRY_EVERY).await;

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::{random_uuid, volume};
 use mnemon_replica::{GroupDirectory, Placed, RaftReplica};
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 
 use crate::membership::joining::blocking;
 use crate::network::group_links::GroupCopy;
@@ -22,7 +22,7 @@ impl GroupController {
     pub(crate) async fn reconcile_ram_learner(
         &self,
         main: &RaftReplica,
-        group: u32,
+        group: GroupId,
         placed: &Placed,
     ) -> Result<(), String> {
         let Some(copy) = self.copies.get(group) else {
@@ -48,7 +48,7 @@ impl GroupController {
             }
             let tables = self.catalog.directory().tables_of_group(group).join(", ");
             tracing::warn!(
-                group,
+                group = group.0,
                 tables,
                 "the current disk replicas are lost; this node's RAM replica is now stored on disk"
             );
@@ -63,13 +63,13 @@ impl GroupController {
         self.remove_learner_directory(copy.links.group()).await
     }
 
-    async fn remove_learner_directory(&self, group: u32) -> Result<(), String> {
+    async fn remove_learner_directory(&self, group: GroupId) -> Result<(), String> {
         let path = self.copies.learner_directory(group);
         if volume::current().exists(&path) { remove_files(path).await } else { Ok(()) }
     }
 
     /// Joins the group if this node is assigned to it, or finishes the change to a disk replica.
-    async fn open_learner(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+    async fn open_learner(&self, main: &RaftReplica, group: GroupId, placed: &Placed) -> Result<(), String> {
         self.remove_learner_directory(group).await?;
         let own = self.peers.own().0;
         let is_due = placed.is_founded && placed.nodes.contains(&own) || self.copies.has_directory(group);

@@ -11,13 +11,12 @@ use std::time::Duration;
 use mnemon_api::{Failure, Recovery, Survivor};
 use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
-use mnemon_store::Replica as _;
+use mnemon_store::{GroupId, Replica as _};
 use tokio::time::{sleep, timeout};
 
 use super::damaged_majority::recover_damaged_groups;
 use crate::health::status::ClusterStatus;
 use crate::membership::leaving::refused;
-use crate::network::group_links::MAIN;
 use crate::network::wire::{Holding, Request, encode};
 
 /// How long one attempt waits for the survivors to have a leader.
@@ -31,7 +30,7 @@ impl ClusterStatus {
     /// Reports the last log entry of each reachable member, and the tables that none of them stores.
     pub async fn recovery(&self) -> Result<Recovery, Failure> {
         let known = self.intact_main()?.status().borrow().members.clone();
-        let holdings = self.controller.survey(MAIN, &known).await;
+        let holdings = self.controller.survey(GroupId::MAIN, &known).await;
         let survives =
             |node: &u128| known.iter().zip(&holdings).any(|(of, has)| of.node == *node && has.is_some());
         let mut without_copy = self.catalog.directory().remote_tables();
@@ -94,7 +93,7 @@ impl ClusterStatus {
 
     /// This node's replica of the main group. If that is damaged, the error names the node to recover from.
     fn intact_main(&self) -> Result<Arc<RaftReplica>, Failure> {
-        let damage = || self.peers.damage.describe(MAIN);
+        let damage = || self.peers.damage.describe(GroupId::MAIN);
         self.present().map_err(|joining| damage().map_or(joining, |damage| refused("OTHERNODE", damage)))
     }
 
@@ -110,7 +109,7 @@ impl ClusterStatus {
 
     async fn choose_survivors(&self, main: &RaftReplica) -> Result<Survivors, Failure> {
         let known = main.status().borrow().members.clone();
-        let holdings = self.controller.survey(MAIN, &known).await;
+        let holdings = self.controller.survey(GroupId::MAIN, &known).await;
         // Not `can_reach`, which trusts reports that are not updated without a quorum.
         let is_connected = |node| {
             node == self.peers.own()

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::{LogSummary, Member};
+use mnemon_store::GroupId;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::network::group_links::MAIN;
 use crate::network::wire::{Holding, Reply, Request, decode, encode};
 use crate::replicas::copies::Copies;
 use crate::replicas::groups::GroupController;
@@ -16,7 +16,7 @@ const REPLY_WITHIN: Duration = Duration::from_secs(2);
 
 impl Holding {
     /// What this node stores. Returns `None` if its replica is not open, has failed or is stalled.
-    pub(crate) async fn here(copies: &Copies, group: u32) -> Option<Self> {
+    pub(crate) async fn here(copies: &Copies, group: GroupId) -> Option<Self> {
         let copy = copies.get(group);
         match copies.absence(group) {
             Some(token) => {
@@ -24,7 +24,7 @@ impl Holding {
             }
             None => {
                 let log = timeout(REPLY_WITHIN, copy?.member.summarize_log()).await.ok()??;
-                let is_on_disc = group == MAIN || copies.has_directory(group);
+                let is_on_disc = group == GroupId::MAIN || copies.has_directory(group);
                 Some(if is_on_disc { Self::Replica(log) } else { Self::RamLearner(log) })
             }
         }
@@ -46,7 +46,7 @@ impl Holding {
 impl GroupController {
     /// The holding of each of `members`, in the same order. It is `None` for a node that cannot tell or does not
     /// reply.
-    pub(crate) async fn survey(&self, group: u32, members: &[Member]) -> Vec<Option<Holding>> {
+    pub(crate) async fn survey(&self, group: GroupId, members: &[Member]) -> Vec<Option<Holding>> {
         let ask = |(position, member): (usize, &Member)| {
             let (this, node) = (self.clone(), NodeId(member.node));
             async move { (position, this.holding_of(node, group).await) }
@@ -56,7 +56,7 @@ impl GroupController {
         replies.into_iter().map(|(_, holding)| holding).collect()
     }
 
-    async fn holding_of(&self, node: NodeId, group: u32) -> Option<Holding> {
+    async fn holding_of(&self, node: NodeId, group: GroupId) -> Option<Holding> {
         if node == self.peers.own() {
             return Holding::here(&self.copies, group).await;
         }

@@ -2,7 +2,8 @@
 
 use mnemon_control::{JobChange, JobReply, JobSpec};
 use mnemon_store::{
-    Cause, Commit, IndexId, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions,
+    Cause, Commit, GroupId, IndexId, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp,
+    TableOptions,
 };
 
 use super::*;
@@ -15,7 +16,7 @@ use crate::shared::Shared;
 const MOVER: Proposer = Proposer { member: 1, start: 1 };
 const OTHER: Proposer = Proposer { member: 2, start: 1 };
 const DECIDING: Fence = Fence { id: 7, placeholder: None };
-const DEPENDENT: Fence = Fence { id: 7, placeholder: Some(TableId::of_group(0, 300)) };
+const DEPENDENT: Fence = Fence { id: 7, placeholder: Some(TableId::of_group(GroupId::MAIN, 300)) };
 
 fn new_table(name: &str, number: Option<u32>) -> NewTable {
     let (name, spec) = (name.to_owned(), TableOptions::new(Kind::Set));
@@ -32,8 +33,11 @@ impl Group {
     /// A group with an open database.
     fn with_table() -> (Self, TableId) {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
-        let mut group =
-            Self { machine: StateMachine::with_members(1, &[]), shared: Shared::new(store, 9), index: 0 };
+        let mut group = Self {
+            machine: StateMachine::with_members(GroupId(1), &[]),
+            shared: Shared::new(store, 9),
+            index: 0,
+        };
         let table = group.create_database();
         (group, table)
     }
@@ -261,14 +265,14 @@ fn the_entry_that_removes_a_placeholder_records_its_rows_until_they_are_collecte
 {
     let (mut main, _) = Group::with_table();
     main.apply(MOVER, Body::Group(GroupChange::Make { nodes: vec![10], copies: None }));
-    let mut reserve = |name: &str, group: u32| {
+    let mut reserve = |name: &str, group: GroupId| {
         let definition = format!(r#"{{"name":"{name}","group":{group}}}"#).into_bytes();
         let new = NewTable { definition, ..new_table(name, None) };
         let Answer::Table(table) = main.apply(MOVER, Body::Table(new)) else { panic!("not a table") };
         table.unwrap()
     };
-    let [dropped, moved, successor, _] =
-        [("dropped", 1), ("moved", 1), ("in_main", 0), ("abandoned", 1)].map(|(name, of)| reserve(name, of));
+    let [dropped, moved, successor, _] = [("dropped", 1), ("moved", 1), ("in_main", 0), ("abandoned", 1)]
+        .map(|(name, of)| reserve(name, GroupId(of)));
     for table in [dropped, moved] {
         main.guarded(MOVER, GuardedChange::Open(table)).unwrap();
     }
@@ -282,6 +286,6 @@ fn the_entry_that_removes_a_placeholder_records_its_rows_until_they_are_collecte
     assert_eq!(pending(&main), ["dropped", "moved", "abandoned"]);
     main.change(OTHER, Body::Collected(vec![moved])).unwrap();
     assert_eq!(pending(&main), ["dropped", "abandoned"]);
-    main.apply(OTHER, Body::GroupAsOf { change: GroupChange::Retire(1), as_of: main.index });
+    main.apply(OTHER, Body::GroupAsOf { change: GroupChange::Retire(GroupId(1)), as_of: main.index });
     assert!(pending(&main).is_empty());
 }

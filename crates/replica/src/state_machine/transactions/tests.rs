@@ -10,7 +10,7 @@ use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, SCHEMA_PIPELIN
 use crate::proposals::Answer;
 use crate::shared::Shared;
 
-const TABLE: TableId = TableId::of_group(1, 1);
+const TABLE: TableId = TableId::of_group(GroupId(1), 1);
 
 fn id(number: u64) -> TransactionId {
     TransactionId { coordinator: 7, number }
@@ -22,13 +22,13 @@ fn append(key: &'static str, tail: &'static str) -> Commit<'static> {
 }
 
 fn prepare(number: u64, commit: &Commit<'_>) -> Step {
-    Step::Prepare { id: id(number), primary: 2, commit: commit.encode().unwrap().into() }
+    Step::Prepare { id: id(number), primary: GroupId(2), commit: commit.encode().unwrap().into() }
 }
 
 fn decide(number: u64, commit: &Commit<'_>) -> Step {
     Step::Decide {
         id: id(number),
-        prepared: Groups::from_slice(&[2]),
+        prepared: Groups::from_slice(&[GroupId(2)]),
         commit: commit.encode().unwrap().into(),
     }
 }
@@ -52,8 +52,12 @@ struct Group {
 impl Group {
     fn new() -> Self {
         let shared = Shared::new(Store::new(StoreConfig::new(Box::new(ManualClock::at(1)))), 9);
-        let mut group =
-            Self { machine: StateMachine::with_members(1, &[]), shared, index: 0, answers: BTreeMap::new() };
+        let mut group = Self {
+            machine: StateMachine::with_members(GroupId(1), &[]),
+            shared,
+            index: 0,
+            answers: BTreeMap::new(),
+        };
         let (name, spec) = ("db1".to_owned(), TableOptions::new(Kind::Set));
         group.propose(Body::Table(NewTable {
             name,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::StoreError;
 use mnemon_store::group::MAX_COMMIT_BYTES;
+use mnemon_store::{GroupId, StoreError};
 use mnemon_table::router::Destination;
 
 use crate::answer::Answer;
@@ -27,7 +27,7 @@ pub(crate) fn refusal<'a>(
     context: &Context<'_>,
     commands: impl IntoIterator<Item = (&'static Command, Args<'a>, usize)>,
 ) -> Option<Answer> {
-    let (catalog, mut by_group) = (context.catalog, BTreeMap::<u32, usize>::new());
+    let (catalog, mut by_group) = (context.catalog, BTreeMap::<GroupId, usize>::new());
     for (command, args, database) in
         commands.into_iter().filter(|(command, args, _)| stores_arguments(context, command, *args))
     {

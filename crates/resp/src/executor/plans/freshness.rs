@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use mnemon_store::CommitResult;
+use mnemon_store::{CommitResult, GroupSlot};
 use mnemon_table::{Catalog, Table, TableError};
 
 use crate::error_reply;
@@ -18,7 +18,7 @@ pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + S
 
 /// Identifies a check: the table's replication group, and whether the main group must also confirm that the
 /// table has not moved.
-type Source = (Option<u32>, bool);
+type Source = (Option<GroupSlot>, bool);
 
 #[inline]
 fn source_of(table: &Table) -> Source {
@@ -156,9 +156,13 @@ mod tests {
     #[test]
     fn only_a_missing_quorum_is_remembered_after_a_forwarded_command() {
         let no_quorum = TableError::from(StoreError::NoQuorum("n2 is down".to_owned()));
-        let outage = ((Some(1), false), Err(no_quorum));
+        let outage = ((Some(GroupSlot(1)), false), Err(no_quorum));
         let loading = TableError::Loading { table: "t".to_owned(), percent: 0 };
-        let finished = vec![((Some(2), false), Ok(())), outage.clone(), ((Some(3), false), Err(loading))];
+        let finished = vec![
+            ((Some(GroupSlot(2)), false), Ok(())),
+            outage.clone(),
+            ((Some(GroupSlot(3)), false), Err(loading)),
+        ];
         let mut freshness = Freshness { finished, ..Freshness::default() };
         freshness.keep_only_outages();
         assert_eq!(freshness.finished, [outage]);

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::Check;
+use mnemon_store::{Check, GroupId};
 use mnemon_table::Attempt;
 use mnemon_table::cross_group::{Groups, catch_up_with};
 use mnemon_table::router::{Address, Outcome};
@@ -57,7 +57,8 @@ pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footpri
     // This node sees no conflicts while it forwards.
     host.batches.record_conflict_at(contended);
     if let Some(Reply::Array(groups)) = answers.next().as_ref().map(decoded) {
-        let number = |group| if let Reply::Int(group) = group { u32::try_from(group).ok() } else { None };
+        let number =
+            |group| if let Reply::Int(group) = group { u32::try_from(group).ok().map(GroupId) } else { None };
         // Dirty reads on this node must see the writes that were made through it.
         catch_up_with(&host.catalog, Vec::from_iter(groups.into_iter().filter_map(number))).await;
     }
@@ -134,7 +135,7 @@ pub(super) fn add_receipts(
     for (index, (transaction, (answers, messages))) in all.iter().zip(executed).enumerate() {
         let (Some(call), version) = (transaction.tracked, transaction.caller.version) else { continue };
         let groups =
-            attempt.groups().into_iter().flat_map(Groups::numbers).map(|group| Reply::Int(group.into()));
+            attempt.groups().into_iter().flat_map(Groups::numbers).map(|group| Reply::Int(group.0.into()));
         answers.insert(0, Reply::Array(groups.collect()).into());
         let reply = Answer::All(answers.clone()).to_bytes(version);
         if reply.len() > STORED_REPLY_BYTES {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::GroupId;
 use mnemon_table::Partitioned;
 use mnemon_table::router::{Address, Destination, Outcome};
 use parking_lot::Mutex;
@@ -28,7 +29,7 @@ pub(super) enum Kind {
     /// Reads do not travel with writes, because only the replies to reads may be refused for their size.
     Commands {
         only_reads: bool,
-        group: u32,
+        group: GroupId,
         layout: Option<Layout>,
     },
     Scripts,
@@ -97,7 +98,7 @@ impl Batch {
 }
 
 /// Returns `None` if the table's layout has changed.
-async fn route(call: &CommandCall, group: u32) -> Option<Answer> {
+async fn route(call: &CommandCall, group: GroupId) -> Option<Answer> {
     let (Caller { host, .. }, to) = (&call.caller, &call.to);
     let first = match host.catalog.directory().admit(to, group) {
         Some(replica) => {

@@ -3,8 +3,7 @@
 //! The mark is stored with the rows, so that it moves with them, and in the database's placeholder, where every node
 //! reads it. Partitioned and eventual databases have no single log, so only their placeholder has it.
 
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{SchemaJob, StoreError};
+use mnemon_store::{GroupId, SchemaJob, StoreError};
 
 use crate::admin::Admin;
 use crate::directory::PARTITIONS;
@@ -19,7 +18,7 @@ pub(super) async fn set(admin: &Admin, name: &str, is_on: bool) -> Result<(), Ta
     let moving = || TableError::Transforming(name.to_owned());
     let marked = |schema: &Schema| schema.alter().version(schema.version()).protected(is_on).build();
     let group = admin.directory().group_of(name);
-    if !matches!(group, Some(PARTITIONS | EVENTUAL_GROUP)) {
+    if !matches!(group, Some(PARTITIONS | GroupId::EVENTUAL)) {
         let table: &TableVersion = &*admin.directory().replica(name)?;
         table.check_exists()?;
         if table.is_given_up() {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::placing::check_enough_nodes;
@@ -102,7 +102,7 @@ impl Admin {
     fn name_state(&self, name: &str) -> NameState {
         let directory = self.directory();
         match (directory.group_of(name), directory.replica(name)) {
-            (Some(EVENTUAL_GROUP), Err(_)) | (Some(_), Err(TableError::Loading { .. })) => {
+            (Some(GroupId::EVENTUAL), Err(_)) | (Some(_), Err(TableError::Loading { .. })) => {
                 NameState::AwaitingReplica
             }
             (Some(_), _) | (None, Ok(_)) => NameState::Usable,

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{GuardedChange, SchemaJob};
+use mnemon_store::{GroupId, GuardedChange, SchemaJob};
 
 use super::reservation::Claim;
 use crate::admin::Admin;
@@ -22,7 +21,7 @@ impl Admin {
         if self.directory().user_replica(&name).is_some() || database_number(&name).is_some() {
             return Err(TableError::TableExists(name));
         }
-        let located = Located::new(&schema, EVENTUAL_GROUP);
+        let located = Located::new(&schema, GroupId::EVENTUAL);
         self.reserve_place(&located, Claim::NEW).await?.open(None).await?;
         drop(changing);
         self.groups().wait_for_nodes().await;
@@ -90,5 +89,5 @@ fn located<'s>(schema: &'s Schema, nodes: &[String], present: &[PartitionReplica
         let kept = present.iter().find(|replica| replica.node == *node).cloned();
         kept.unwrap_or_else(|| PartitionReplica { node: node.clone(), id: random_number() })
     };
-    Located { replicas: nodes.iter().map(replica).collect(), ..Located::new(schema, EVENTUAL_GROUP) }
+    Located { replicas: nodes.iter().map(replica).collect(), ..Located::new(schema, GroupId::EVENTUAL) }
 }

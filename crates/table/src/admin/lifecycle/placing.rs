@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::GroupId;
 use tokio::sync::MutexGuard;
 
 use super::reservation::Claim;
@@ -12,7 +13,6 @@ use crate::admin::Admin;
 use crate::admin::allocator::GroupPlace;
 use crate::admin::backup::bulk_load::BulkLoad;
 use crate::boxed::Boxed;
-use crate::directory::MAIN;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -38,7 +38,7 @@ impl Admin {
     pub(in crate::admin) async fn group_for(&self, schema: &Schema) -> Result<GroupPlace, TableError> {
         let name = schema.name();
         if schema.belongs_to_main_group() {
-            return Ok(GroupPlace { number: MAIN, here: Some(self.groups().main(name)?) });
+            return Ok(GroupPlace { number: GroupId::MAIN, here: Some(self.groups().main(name)?) });
         }
         self.allocator(name)?.group(name, schema.placement(), schema.storage()).await
     }

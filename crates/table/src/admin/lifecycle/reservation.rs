@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use mnemon_control::AttemptId;
-use mnemon_store::{Group, GuardedChange, NewTable, Occupied, StoreError, TableId};
+use mnemon_store::{Group, GroupId, GuardedChange, NewTable, Occupied, StoreError, TableId};
 use tokio::sync::MutexGuard;
 
 use crate::admin::Admin;
 use crate::admin::allocator::GroupPlace;
 use crate::admin::backup::bulk_load::BulkLoad;
 use crate::admin::migration::fencing::MoveFence;
-use crate::directory::{Located, MAIN, aside, new_rows, new_table, table_named};
+use crate::directory::{Located, aside, new_rows, new_table, table_named};
 use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -113,7 +113,7 @@ impl Admin {
             let cause = "the table's rows are on this node, so the placement must include this node";
             return Err(TableError::Unsupported { table: name, cause });
         };
-        if number == MAIN {
+        if number == GroupId::MAIN {
             return self.reserve_rows(changing, schema, group, claim, None).await;
         }
         let placeholder = self.reserve_place(&Located::new(&schema, number), claim).await?;

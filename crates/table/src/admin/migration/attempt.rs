@@ -2,7 +2,7 @@
 //! prepares a target and runs the migration.
 
 use mnemon_control::{AttemptId, JobChange, Verdict};
-use mnemon_store::{SchemaJob, StoreError};
+use mnemon_store::{GroupId, SchemaJob, StoreError};
 
 use super::plan::{LayoutChange, Plan};
 use super::target::Target;
@@ -133,7 +133,7 @@ impl Admin {
     }
 
     /// Passes the job to a node of the target group, because only those can fill a reserved table.
-    fn hand_over(&self, name: &str, group: u32) -> Result<Verdict, TableError> {
+    fn hand_over(&self, name: &str, group: GroupId) -> Result<Verdict, TableError> {
         let allocator = self.allocator(name)?;
         let (nodes, up) = (allocator.nodes(group), allocator.nodes_up());
         let node = nodes.iter().find(|node| up.contains(node)).ok_or_else(|| {

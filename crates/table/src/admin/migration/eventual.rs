@@ -1,6 +1,6 @@
 //! Replaces an empty strong database with an eventually consistent one. No rows are copied.
 
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::GroupId;
 
 use super::Migration;
 use super::fence::LocalLock;
@@ -17,7 +17,7 @@ impl Migration<'_> {
         self.check_empty(claim).await?;
         let mut reserved = match after.partitions() {
             Some(_) => admin.create_partitions(after, claim).await?.reserved,
-            None => admin.reserve_place(&Located::new(after, EVENTUAL_GROUP), claim).await?,
+            None => admin.reserve_place(&Located::new(after, GroupId::EVENTUAL), claim).await?,
         };
         if claim.replaces == Replaces::LocalTable {
             let lock = LocalLock::take(admin, self.source).await?;

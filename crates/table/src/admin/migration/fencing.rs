@@ -13,12 +13,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use mnemon_control::{JobChange, Verdict};
 use mnemon_store::two_phase::{Stage, Unfinished};
-use mnemon_store::{Fence, Group, GuardedChange, Replica, StoreError, TableId};
+use mnemon_store::{Fence, Group, GroupId, GuardedChange, Replica, StoreError, TableId};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
 use crate::admin::repair::cleanup::lift_if_aborted;
-use crate::directory::{MAIN, parent_of};
+use crate::directory::parent_of;
 use crate::error::TableError;
 use crate::router::remote::{FencePurpose, Reply, Request};
 use crate::router::row_transfer::random_number;
@@ -47,7 +47,7 @@ impl Admin {
     ) -> Result<MoveFence, TableError> {
         let placeholder = self.directory().placeholder_named(name);
         let in_main = || {
-            self.directory().replica(name).ok().map(|table| table.id()).filter(|id| id.slot() == Some(MAIN))
+            self.directory().replica(name).ok().map(|table| table.id()).filter(|id| id.is_in(GroupId::MAIN))
         };
         let fenced = placeholder.or_else(in_main).ok_or_else(|| TableError::Transforming(name.to_owned()))?;
         let main = self.groups().main(name)?;
@@ -73,7 +73,7 @@ impl Admin {
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
-    pub async fn prepare_recovery(&self, group: u32, replica: &dyn Group) -> Result<(), TableError> {
+    pub async fn prepare_recovery(&self, group: GroupId, replica: &dyn Group) -> Result<(), TableError> {
         self.groups().main("")?.read().await?;
         for name in self.directory().tables_of_group(group) {
             self.abort_moves(&name).await?;

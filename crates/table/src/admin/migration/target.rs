@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use mnemon_store::{Commit, Op, Row, TableOp};
+use mnemon_store::{Commit, GroupId, Op, Row, TableOp};
 
 use super::fencing::MoveFence;
 use super::staging::Staging;
@@ -34,7 +34,7 @@ pub(in crate::admin) enum Target<'c> {
 
 impl Target<'_> {
     /// The groups that were chosen for the new rows.
-    pub(super) fn groups(&self, admin: &Admin) -> BTreeSet<u32> {
+    pub(super) fn groups(&self, admin: &Admin) -> BTreeSet<GroupId> {
         match self {
             Self::Table(load) => admin.router.group_of_id(load.table().id()).into_iter().collect(),
             Self::Partitions(partitions) => {

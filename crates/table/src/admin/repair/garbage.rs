@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_control::{FormatLevel, Garbage};
-use mnemon_store::{Group, GuardedChange, Holders, Store, StoreError, TableId};
+use mnemon_store::{Group, GroupId, GuardedChange, Holders, Store, StoreError, TableId};
 
 use crate::admin::Admin;
 use crate::directory::{Located, claims};
@@ -37,7 +37,7 @@ impl Admin {
     pub(super) async fn collect_garbage(&self) {
         let (Ok(main), Some(cluster)) = (self.job_log(""), self.router.cluster()) else { return };
         let deletions = main.deletions();
-        let mut by_group = BTreeMap::<u32, Vec<&Garbage>>::new();
+        let mut by_group = BTreeMap::<GroupId, Vec<&Garbage>>::new();
         for garbage in deletions.pending() {
             by_group.entry(garbage.group).or_default().push(garbage);
         }
@@ -53,7 +53,7 @@ impl Admin {
     async fn collect_in(
         &self,
         cluster: &dyn ClusterView,
-        number: u32,
+        number: GroupId,
         records: &[&Garbage],
     ) -> Result<(), TableError> {
         let Some(group) = cluster.replica(number).filter(|group| group.is_leader()) else { return Ok(()) };
@@ -88,7 +88,7 @@ impl Admin {
     /// Queues the deletion of a group's garbage on a replica that has no leader.
     pub(in crate::admin) async fn queue_deletions(
         &self,
-        number: u32,
+        number: GroupId,
         replica: &dyn Group,
     ) -> Result<(), TableError> {
         let (as_of, deletions) = (replica.position(), self.job_log("")?.deletions());
@@ -133,7 +133,7 @@ impl Admin {
     /// Deletes the table that has this name in a group, unless another placeholder than `reserved` refers to it.
     pub(in crate::admin) async fn free_name(
         &self,
-        (number, group): (u32, &dyn Group),
+        (number, group): (GroupId, &dyn Group),
         name: &str,
         reserved: TableId,
     ) -> Result<(), TableError> {

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Group, GuardedChange, SchemaChange, Store, StoreError, TableId};
+use mnemon_store::{Group, GroupId, GuardedChange, SchemaChange, Store, StoreError, TableId};
 
 use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::{Claim, Replaces};
@@ -23,7 +23,7 @@ use crate::schema::{Placement, Schema};
 #[derive(Debug, PartialEq, Eq)]
 pub struct MissingTable {
     name: String,
-    group: u32,
+    group: GroupId,
     placeholder: TableId,
 }
 
@@ -47,7 +47,7 @@ impl Admin {
     /// `NoQuorum`.
     pub async fn missing_tables(
         &self,
-        group: u32,
+        group: GroupId,
         replica: &dyn Group,
     ) -> Result<Vec<MissingTable>, TableError> {
         let mut missing = self.missing_here(group);
@@ -63,7 +63,7 @@ impl Admin {
         Ok(missing)
     }
 
-    fn missing_here(&self, group: u32) -> Vec<MissingTable> {
+    fn missing_here(&self, group: GroupId) -> Vec<MissingTable> {
         let directory = self.directory();
         let of_group = directory.placeholders().filter(|(_, placeholder)| placeholder.group == group);
         of_group
@@ -84,7 +84,7 @@ impl Admin {
         &'f self,
         table: MissingTable,
         replica: &'f dyn Group,
-        lost_group: u32,
+        lost_group: GroupId,
     ) -> Boxed<'f, ()> {
         Box::pin(async move {
             let main = self.groups().main(&table.name)?;
@@ -117,7 +117,7 @@ impl Admin {
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`; `Transforming` if a table was dropped meanwhile.
-    pub fn make_tables_again<'f>(&'f self, number: u32, group: &'f Arc<dyn Group>) -> Boxed<'f, ()> {
+    pub fn make_tables_again<'f>(&'f self, number: GroupId, group: &'f Arc<dyn Group>) -> Boxed<'f, ()> {
         Box::pin(async move {
             let exists = |name: &str| self.directory().opened_table(number, name).is_some();
             let is_missing = |name: &String| self.directory().referenced_table(number, name).is_none();

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{SchemaChange, Store, TableId};
+use mnemon_store::{GroupId, SchemaChange, Store, TableId};
 
 use crate::directory::DirectoryWriter;
 use crate::directory::encoding::{Located, StoredDefinition, aside};
@@ -109,7 +108,7 @@ impl DirectoryWriter<'_> {
         let name = schema.name().to_owned();
         match place {
             None => self.take_in(main, copy, schema),
-            Some(EVENTUAL_GROUP) => self.open_eventual(new, &schema),
+            Some(GroupId::EVENTUAL) => self.open_eventual(new, &schema),
             Some(group) if self.take_in_opened(&name, group) => {}
             Some(_) => {
                 // The table is now stored only on other nodes.

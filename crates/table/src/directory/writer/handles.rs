@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{Group, Replica, Store, TableReplica};
+use mnemon_store::{Group, GroupId, Replica, Store, TableReplica};
 
 use crate::directory::groups::Groups;
 use crate::directory::{DirectoryWriter, Placeholder, aside};
@@ -66,7 +65,7 @@ impl DirectoryWriter<'_> {
     pub(super) fn show_copy(&mut self, copy: Arc<TableReplica>, replica: Arc<dyn Replica>, schema: Schema) {
         let name = schema.name().to_owned();
         debug_assert!(
-            copy.id().is_in(EVENTUAL_GROUP)
+            copy.id().is_in(GroupId::EVENTUAL)
                 || self.groups.is_main(replica.store())
                 || self.placeholder(&name).is_some(),
             "a table in a data group is visible only while its placeholder is open"
@@ -108,7 +107,7 @@ impl DirectoryWriter<'_> {
     }
 
     /// See [`Catalog::leave_group`](crate::Catalog::leave_group).
-    pub(crate) fn leave_group(&mut self, group: u32, leaving: bool) {
+    pub(crate) fn leave_group(&mut self, group: GroupId, leaving: bool) {
         if !leaving {
             self.leaving.remove(&group);
             // Tables may have been dropped, moved or replaced in the meantime, so restore only tables that

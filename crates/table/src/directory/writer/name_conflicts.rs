@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Occupied, SchemaChange, Store, TableId, TableReplica};
+use mnemon_store::{GroupId, Occupied, SchemaChange, Store, TableId, TableReplica};
 
 use crate::directory::DirectoryWriter;
-use crate::directory::encoding::{ASIDE, Located, MAIN, database_number};
+use crate::directory::encoding::{ASIDE, Located, database_number};
 use crate::router::Extent;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -48,7 +48,7 @@ impl DirectoryWriter<'_> {
         let definition = store.copy(table).map(|copy| copy.definition()).unwrap_or_default();
         let changes_group = |next: Located<Schema>| match next.group {
             // A table that stays in the main group is being transformed or restored.
-            MAIN => self.group_of(of).is_some(),
+            GroupId::MAIN => self.group_of(of).is_some(),
             _ => !self.is_partition(of),
         };
         serde_json::from_slice(&definition).is_ok_and(changes_group)

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{SchemaChange, TableId};
+use mnemon_store::{GroupId, GroupSlot, SchemaChange, TableId};
 
-use crate::directory::encoding::{Located, MAIN, PARTITIONS, database_number, group_of_placeholder};
+use crate::directory::encoding::{Located, PARTITIONS, database_number, group_of_placeholder};
 use crate::directory::eventual::EventualPartition;
 use crate::directory::opened::OpenedTable;
 use crate::directory::partitions::{PartitionLayout, Partitioned};
@@ -29,7 +28,7 @@ impl DirectoryWriter<'_> {
                 "this node has local keys in a database that the cluster replicates"
             );
         }
-        if group == EVENTUAL_GROUP {
+        if group == GroupId::EVENTUAL {
             self.open_eventual(id, &schema);
         }
         if group == PARTITIONS {
@@ -58,11 +57,11 @@ impl DirectoryWriter<'_> {
         old: TableId,
         new: TableId,
         definition: &[u8],
-    ) -> Option<(Schema, Option<u32>)> {
+    ) -> Option<(Schema, Option<GroupId>)> {
         let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
         let name = schema.name();
-        if group == MAIN {
+        if group == GroupId::MAIN {
             (self.placeholder_named(name) == Some(old)).then(|| self.set_placeholder(name, None, None))?;
             return Some((schema, None));
         }
@@ -104,7 +103,7 @@ impl DirectoryWriter<'_> {
         partitions: Option<Partitioned>,
     ) {
         debug_assert!(
-            new.is_none_or(|new| new.group != MAIN),
+            new.is_none_or(|new| new.group != GroupId::MAIN),
             "a table of the main group has no placeholder"
         );
         self.update(name, |entry| (entry.placeholder, entry.partitions) = (new, partitions.map(Arc::new)));
@@ -124,7 +123,7 @@ impl DirectoryWriter<'_> {
         if !table.is_shared() {
             return self.set_replica(&name, Some(table));
         }
-        if table.id().slot() == Some(EVENTUAL_GROUP) {
+        if table.id().is_in(GroupId::EVENTUAL) {
             // This deletes only the replica on this node.
             drop(table.replica().change_schema(&SchemaChange::Drop { table: table.id() }));
         }
@@ -154,7 +153,7 @@ impl DirectoryWriter<'_> {
 
     /// Adds this node's replica of a table to the directory, now that its placeholder refers to `group`.
     /// Returns `false` if the replica does not have the table yet.
-    pub(super) fn take_in_opened(&mut self, name: &str, group: u32) -> bool {
+    pub(super) fn take_in_opened(&mut self, name: &str, group: GroupId) -> bool {
         let Some(id) = self.referenced_table(group, name) else { return false };
         let groups = self.groups.clone();
         let found = groups.iter().find_map(|group| Some((group, group.store().copy(id).ok()?)));
@@ -174,7 +173,7 @@ impl DirectoryWriter<'_> {
         // The placement may already list the next group in this slot, but this node has only one replica in it.
         let here =
             self.router.cluster().and_then(|of| of.groups_here().into_iter().find(|group| id.is_in(*group)));
-        let group = here.or(id.slot()).unwrap_or(MAIN);
+        let group = here.or(id.slot().map(GroupSlot::first_group)).unwrap_or(GroupId::MAIN);
         self.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
         self.referenced_table(group, name).is_some()
     }

@@ -7,7 +7,6 @@ use mnemon_term::{Record, Term, TermRef};
 
 use super::*;
 use crate::catalog::Catalog;
-use crate::directory::MAIN;
 use crate::fetch::KeyLease;
 use crate::schema::Schema;
 use crate::scripted_group::{ScriptedGroup, replicated_table, table_in};
@@ -28,7 +27,7 @@ fn let_lag(table: &Arc<Table>, group: &ScriptedGroup) {
 
 /// A table whose rows move to a lagging replica during its next barrier.
 fn table_that_moves_to_a_lagging_replica(catalog: &Catalog) -> Arc<Table> {
-    let ((table, old), (moved, new)) = (table_in(catalog, 1), table_in(catalog, 2));
+    let ((table, old), (moved, new)) = (table_in(catalog, GroupId(1)), table_in(catalog, GroupId(2)));
     let_lag(&moved, &new);
     let handle = table.clone();
     *old.meanwhile.lock() = Some(Box::new(move || handle.redirect_without_locking(moved)));
@@ -64,8 +63,8 @@ async fn a_snapshot_of_a_table_is_taken_after_a_barrier() {
 #[tokio::test]
 async fn the_barrier_of_a_transaction_does_not_cover_a_fenced_table_of_the_same_group() {
     let catalog = Catalog::local(Box::new(SystemClock));
-    let (first, group) = table_in(&catalog, 1);
-    let (table, spec) = (TableId::of_group(1, 101), TableOptions::new(first.kind()));
+    let (first, group) = table_in(&catalog, GroupId(1));
+    let (table, spec) = (TableId::of_group(GroupId(1), 101), TableOptions::new(first.kind()));
     for change in
         [SchemaChange::Create { table, spec }, SchemaChange::Version { table, version: 1, sealed: true }]
     {
@@ -85,7 +84,7 @@ async fn the_barrier_of_a_transaction_does_not_cover_a_fenced_table_of_the_same_
 #[tokio::test]
 async fn a_snapshot_of_the_catalog_catches_up_with_a_replica_that_arrives_during_its_barriers() {
     let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
-    let ((_, main), (table, arriving)) = (table_in(&catalog, MAIN), table_in(&catalog, 1));
+    let ((_, main), (table, arriving)) = (table_in(&catalog, GroupId::MAIN), table_in(&catalog, GroupId(1)));
     let_lag(&table, &arriving);
     catalog.write_directory().add_group(main.clone());
     let same = catalog.clone();
@@ -97,7 +96,7 @@ async fn a_snapshot_of_the_catalog_catches_up_with_a_replica_that_arrives_during
 #[test]
 fn a_commit_on_a_placeholder_is_rejected() {
     let catalog = Catalog::local(Box::new(SystemClock));
-    let (placeholder, main) = table_in(&catalog, MAIN);
+    let (placeholder, main) = table_in(&catalog, GroupId::MAIN);
     catalog.write_directory().add_group(main);
     placeholder.local().unwrap().copy().mark_placeholder();
     let table = placeholder.id();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use mnemon_store::op::SetStep;
 use mnemon_store::receipts::Receipt;
-use mnemon_store::{Op, OpError, Outcome, Overlay, Row, TableId, TableOp};
+use mnemon_store::{GroupSlot, Op, OpError, Outcome, Overlay, Row, TableId, TableOp};
 
 use super::Attempt;
 use crate::catalog::Catalog;
@@ -37,7 +37,7 @@ pub(super) enum Time {
     #[default]
     Unread,
     /// That of a group, when the commands began to use it.
-    OfGroup(Option<u32>, u64),
+    OfGroup(Option<GroupSlot>, u64),
     /// That of the cluster, for all tables.
     OfCluster(u64),
     /// That of a commit that has already been applied.

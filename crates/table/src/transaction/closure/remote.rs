@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::TableId;
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::{GroupId, TableId};
 use tokio::sync::MutexGuard;
 
 use super::eventual::EventualRows;
@@ -273,7 +272,7 @@ impl State {
 
     /// Whether the table can share a transaction with the replicas that the attempt has used.
     fn can_span(&self, table: &TableVersion) -> bool {
-        let is_in_raft_group = |table: TableId| table.slot().is_some_and(|group| group != EVENTUAL_GROUP);
+        let is_in_raft_group = |table: TableId| table.is_shared() && !table.is_in(GroupId::EVENTUAL);
         table.is_transactional()
             && self.attempt.replica.schemas.iter().all(|noted| is_in_raft_group(noted.table))
     }

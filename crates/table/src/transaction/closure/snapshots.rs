@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::try_join_all;
-use mnemon_store::TableId;
+use mnemon_store::{GroupId, TableId};
 
 use super::remote::Remote;
 use super::sessions::{Action, IDLE_LIMIT, StepSession, TransactionStep};
@@ -38,7 +38,7 @@ pub(super) struct Snapshots {
 
 struct Site {
     /// `None` for an eventual table or partition.
-    group: Option<u32>,
+    group: Option<GroupId>,
     session: Option<RemoteSession>,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, TryFutureExt as _, join_all, select_ok};
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::{Claim, Step, TransactionId};
-use mnemon_store::{Group, StoreError};
+use mnemon_store::{Group, GroupId, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -65,7 +65,7 @@ impl Request {
 
 impl Catalog {
     /// Runs a request on a replica of a group, preferably this node's.
-    pub(super) fn ask_group(&self, group: u32, request: Request) -> Boxed<'_, Reply> {
+    pub(super) fn ask_group(&self, group: GroupId, request: Request) -> Boxed<'_, Reply> {
         Box::pin(async move {
             match self.run_in_group(group, &request).await {
                 None | Some(Err(TableError::Store(StoreError::Closed) | TableError::Loading { .. })) => {}
@@ -78,7 +78,7 @@ impl Catalog {
     }
 
     /// Appends a step to a group's log, and returns its result.
-    pub(super) async fn step(&self, group: u32, step: Step) -> Result<bool, TableError> {
+    pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<bool, TableError> {
         match self.ask_group(group, Request::Step(step)).await? {
             Reply::Flag(flag) => Ok(flag),
             _ => Err(undecodable()),
@@ -87,7 +87,7 @@ impl Catalog {
 
     /// Like `step`, for a step that is safe to repeat. Without a local replica, it asks all others at once, because a
     /// request to a silent node fails only when the link times out.
-    pub(super) fn step_on_any_replica(&self, group: u32, step: Step) -> Boxed<'_, bool> {
+    pub(super) fn step_on_any_replica(&self, group: GroupId, step: Step) -> Boxed<'_, bool> {
         let cluster = self.router.cluster().filter(|_| usable_replica(self, group).is_none());
         let nodes = cluster.map(|cluster| cluster.nodes(group)).unwrap_or_default();
         let mut asked: Vec<Boxed<'_, bool>> = Vec::new();
@@ -118,7 +118,7 @@ impl Catalog {
     }
 
     /// Returns `None` if this node has no replica, or disagrees about the location of a table.
-    async fn run_in_group(&self, number: u32, request: &Request) -> Option<Result<Reply, TableError>> {
+    async fn run_in_group(&self, number: GroupId, request: &Request) -> Option<Result<Reply, TableError>> {
         let group = usable_replica(self, number)?;
         let tables: Option<Vec<_>> =
             request.destinations().into_iter().map(|to| self.directory().admit(to, number)).collect();
@@ -141,13 +141,13 @@ impl Catalog {
 }
 
 /// Waits until this node's replicas of these groups have caught up, or have failed to.
-pub async fn catch_up_with(catalog: &Catalog, groups: impl IntoIterator<Item = u32>) {
+pub async fn catch_up_with(catalog: &Catalog, groups: impl IntoIterator<Item = GroupId>) {
     let replicas = Vec::from_iter(groups.into_iter().filter_map(|group| usable_replica(catalog, group)));
     join_all(replicas.iter().map(|replica| replica.read())).await;
 }
 
 /// This node's replica of a group, unless it is being removed. It would then never learn the result of a step.
-pub(super) fn usable_replica(catalog: &Catalog, group: u32) -> Option<Arc<dyn Group>> {
+pub(super) fn usable_replica(catalog: &Catalog, group: GroupId) -> Option<Arc<dyn Group>> {
     catalog.router.cluster()?.replica(group).filter(|_| !catalog.directory().is_leaving(group))
 }
 
@@ -197,7 +197,7 @@ fn encode(router: &Router, reply: Result<Reply, TableError>) -> Vec<u8> {
 
 struct GroupCall<'c> {
     catalog: &'c Catalog,
-    group: u32,
+    group: GroupId,
     /// Names a table in error messages.
     to: Destination,
     request: Request,
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
-        pin_postcard::<(u32, Request)>("group_request");
+        pin_postcard::<(GroupId, Request)>("group_request");
         pin_postcard::<WireReply>("group_reply");
     }
 }

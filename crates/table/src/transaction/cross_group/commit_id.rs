@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use mnemon_store::receipts::{ReplySource, RequestId};
 use mnemon_store::two_phase::Groups;
-use mnemon_store::{Check, Commit};
+use mnemon_store::{Check, Commit, GroupId};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Reply, Request};
@@ -64,7 +64,7 @@ impl CommitId {
     /// # Errors
     /// `NoQuorum` if a group that may have the receipt is unavailable.
     pub async fn withdraw(&self, catalog: &Catalog) -> Result<CommitOutcome, TableError> {
-        let ask = |group: &u32| catalog.ask_group(*group, Request::Receipt(self.request));
+        let ask = |group: &GroupId| catalog.ask_group(*group, Request::Receipt(self.request));
         let replies = join_all(self.groups.iter().map(ask)).await;
         if replies.iter().any(|reply| matches!(reply, Ok(Reply::Flag(true)))) {
             return Ok(CommitOutcome::Applied);

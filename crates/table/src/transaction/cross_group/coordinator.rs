@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::{TryFutureExt as _, join, join_all, try_join_all};
 use mnemon_platform::waits::Wait;
 use mnemon_store::two_phase::{Groups, Step, TransactionId};
-use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
+use mnemon_store::{Applied, Check, Commit, GroupId, GroupSlot, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use tokio::runtime::Handle;
@@ -79,10 +79,10 @@ pub(crate) struct Coordinator {
     pub(super) catalog: Arc<Catalog>,
     id: TransactionId,
     /// The groups in which the transaction may hold locks.
-    groups: Arc<Mutex<BTreeSet<u32>>>,
+    groups: Arc<Mutex<BTreeSet<GroupId>>>,
     renewal: Option<JoinHandle<()>>,
     /// The primary, if its replica on this node must report the results of the operations.
-    own_primary: Option<u32>,
+    own_primary: Option<GroupId>,
     /// The table in whose group other nodes look for the receipts of the commit.
     receipts_in: Option<TableId>,
     /// The ID with which the client itself settles an unconfirmed decision.
@@ -101,7 +101,7 @@ impl Coordinator {
     /// # Errors
     /// `Conflict` if a later group takes too long, `NoQuorum`.
     pub(crate) async fn lock(catalog: Arc<Catalog>, rows: Vec<RowLock>) -> Result<Self, TableError> {
-        let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<u32, Vec<RowLock>>::new());
+        let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<GroupId, Vec<RowLock>>::new());
         for row in rows {
             if let Some(group) = this.catalog.directory().raft_group(&row.to) {
                 by_group.entry(group).or_default().push(row);
@@ -125,7 +125,7 @@ impl Coordinator {
         Ok(this)
     }
 
-    async fn lock_in(&mut self, group: u32, rows: Vec<RowLock>) -> Result<(), TableError> {
+    async fn lock_in(&mut self, group: GroupId, rows: Vec<RowLock>) -> Result<(), TableError> {
         self.involve(group);
         let locking = self.catalog.ask_group(group, Request::Lock(self.id, rows));
         Wait::Lock.during(locking).await.map(drop).map_err(before_decision)
@@ -137,7 +137,7 @@ impl Coordinator {
         self.catalog.broadcast(groups, Step::Unlock(self.id)).await
     }
 
-    fn involve(&mut self, group: u32) {
+    fn involve(&mut self, group: GroupId) {
         self.groups.lock().insert(group);
         self.renewal.get_or_insert_with(|| {
             let (catalog, id, groups) = (self.catalog.clone(), self.id, self.groups.clone());
@@ -145,7 +145,7 @@ impl Coordinator {
                 sleep(RENEW_EVERY).await;
                 // Locks must not outlast the wait for a node that is stopping, because they block healthy tables.
                 let is_stopping =
-                    |group: &u32| catalog.router.cluster().is_some_and(|of| of.is_stopping(*group));
+                    |group: &GroupId| catalog.router.cluster().is_some_and(|of| of.is_stopping(*group));
                 while !groups.lock().iter().any(is_stopping) {
                     let renewed = catalog.broadcast(groups.lock().clone(), Step::Renew(id));
                     let _ = tokio::join!(timeout(RENEW_EVERY, renewed), sleep(RENEW_EVERY));
@@ -198,7 +198,7 @@ impl Coordinator {
 
     async fn run(
         mut self,
-        mut parts: BTreeMap<u32, ByteBuf>,
+        mut parts: BTreeMap<GroupId, ByteBuf>,
         reply: oneshot::Sender<Result<Applied, TableError>>,
     ) {
         let (catalog, id) = (self.catalog.clone(), self.id);
@@ -259,16 +259,20 @@ impl Coordinator {
 
     /// The group that is least likely to lose the decision. Among equals, it prefers that of the receipts, and then one
     /// with a replica on this node.
-    fn choose_primary(&self, parts: &BTreeMap<u32, ByteBuf>) -> Option<u32> {
+    fn choose_primary(&self, parts: &BTreeMap<GroupId, ByteBuf>) -> Option<GroupId> {
         let cluster = self.catalog.router.cluster().filter(|_| parts.len() > 1);
-        let rank = |&group: &u32| {
+        let rank = |&group: &GroupId| {
             let has_receipts = self.receipts_in.is_some_and(|table| table.is_in(group));
             cluster.as_ref().map(|of| (of.redundancy(group), has_receipts, of.replica(group).is_some()))
         };
         self.own_primary.or_else(|| parts.keys().copied().max_by_key(rank))
     }
 
-    async fn prepare(&mut self, parts: BTreeMap<u32, ByteBuf>, primary: u32) -> Result<(), TableError> {
+    async fn prepare(
+        &mut self,
+        parts: BTreeMap<GroupId, ByteBuf>,
+        primary: GroupId,
+    ) -> Result<(), TableError> {
         debug_assert!(!parts.is_empty(), "a commit in one group needs no preparation");
         parts.keys().for_each(|group| self.involve(*group));
         let prepare =
@@ -278,7 +282,7 @@ impl Coordinator {
 
     async fn decide(
         &self,
-        (primary, commit): (u32, ByteBuf),
+        (primary, commit): (GroupId, ByteBuf),
         prepared: Groups,
     ) -> Result<Applied, TableError> {
         let replica = usable_replica(&self.catalog, primary);
@@ -316,7 +320,7 @@ impl Coordinator {
     /// Whether an unconfirmed decision was made, or `None` if that cannot be determined.
     async fn has_decided(
         &self,
-        primary: u32,
+        primary: GroupId,
         message: Option<TrackedMessage>,
         is_recorded: bool,
     ) -> Option<bool> {
@@ -354,8 +358,11 @@ impl Catalog {
     }
 
     /// Encodes each group's part of a commit.
-    pub(super) fn split_by_group(&self, commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreError> {
-        let mut parts = BTreeMap::<u32, Commit<'_>>::new();
+    pub(super) fn split_by_group(
+        &self,
+        commit: Commit<'_>,
+    ) -> Result<BTreeMap<GroupId, ByteBuf>, StoreError> {
+        let mut parts = BTreeMap::<GroupSlot, Commit<'_>>::new();
         let slot = |table: TableId| table.slot().ok_or(StoreError::CrossGroup(table));
         for check in commit.checks {
             parts.entry(slot(check.table())?).or_default().checks.push(check);
@@ -372,7 +379,7 @@ impl Catalog {
     }
 
     /// Sends a step to several groups, and returns whether each has replied `true`.
-    async fn broadcast(&self, groups: impl IntoIterator<Item = u32>, step: Step) -> bool {
+    async fn broadcast(&self, groups: impl IntoIterator<Item = GroupId>, step: Step) -> bool {
         let replies = join_all(groups.into_iter().map(|group| self.step(group, step.clone()))).await;
         replies.iter().all(|reply| matches!(reply, Ok(true)))
     }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use mnemon_store::{Applied, Check, Commit, Op, Row, TableId, TableOp};
+use mnemon_store::{Applied, Check, Commit, GroupId, Op, Row, TableId, TableOp};
 use serde_bytes::ByteBuf;
 
 use super::call::{Reply, Request};
@@ -154,11 +154,11 @@ impl Groups {
 
     /// The groups whose rows the attempt has used.
     #[must_use]
-    pub fn numbers(&self) -> BTreeSet<u32> {
+    pub fn numbers(&self) -> BTreeSet<GroupId> {
         self.pieces.values().filter_map(|piece| self.catalog.router.group_of_id(piece.table)).collect()
     }
 
-    fn group_of(&self, to: &Destination) -> Result<u32, Stop> {
+    fn group_of(&self, to: &Destination) -> Result<GroupId, Stop> {
         self.catalog.directory().raft_group(to).ok_or_else(|| Again::Relocated(to.table().to_owned()).into())
     }
 
@@ -386,7 +386,7 @@ impl Groups {
 
     /// Finds the stored tables that a closure writes without having read them, with one request per group.
     async fn locate(&mut self, ops: &[TableOp<'_>]) -> Result<(), Stop> {
-        let mut by_group = BTreeMap::<u32, BTreeMap<Destination, TableId>>::new();
+        let mut by_group = BTreeMap::<GroupId, BTreeMap<Destination, TableId>>::new();
         for TableOp { table, op } in ops {
             let to = op.key().and_then(|key| self.destination(*table, key));
             if let Some(to) = to.filter(|to| !self.pieces.contains_key(to)) {

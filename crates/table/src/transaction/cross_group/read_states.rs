@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
-use mnemon_store::{Commit, Overlay, Row, TableId};
+use mnemon_store::{Commit, GroupId, Overlay, Row, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -77,7 +77,7 @@ impl TableVersion {
 
     async fn search_unchanged(&self, catalog: &Catalog, read: Read) -> Result<Reply, TableError> {
         let (mut by_group, moved) =
-            (BTreeMap::<u32, Vec<_>>::new(), || TableError::Transforming(self.name()));
+            (BTreeMap::<GroupId, Vec<_>>::new(), || TableError::Transforming(self.name()));
         for (to, _) in
             self.split(self.partitions().ok_or_else(moved)?, &Arc::new(Request::Read(read.clone())))?.0
         {

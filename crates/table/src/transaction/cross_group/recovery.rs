@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
+use mnemon_store::GroupId;
 use mnemon_store::two_phase::{Stage, Step, Unfinished};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
@@ -31,7 +32,7 @@ pub struct LockedTable {
     /// The name of the table or partition.
     pub name: String,
     /// The group whose decision the transaction waits for.
-    pub primary: u32,
+    pub primary: GroupId,
     /// How long the rows have been locked.
     pub age: Duration,
 }
@@ -75,9 +76,9 @@ impl Catalog {
     /// Followers measure the ages too, so that an election does not restart them.
     fn start_overdue(
         self: &Arc<Self>,
-        mut before: BTreeMap<(u32, Unfinished), Observed>,
+        mut before: BTreeMap<(GroupId, Unfinished), Observed>,
         tasks: &mut JoinSet<Result<bool, TableError>>,
-    ) -> BTreeMap<(u32, Unfinished), Observed> {
+    ) -> BTreeMap<(GroupId, Unfinished), Observed> {
         let mut observed = BTreeMap::new();
         let Some(cluster) = self.router.cluster() else { return observed };
         for number in cluster.groups_here() {
@@ -100,7 +101,10 @@ impl Catalog {
         observed
     }
 
-    async fn finish_abandoned(self: Arc<Self>, (group, work): (u32, Unfinished)) -> Result<bool, TableError> {
+    async fn finish_abandoned(
+        self: Arc<Self>,
+        (group, work): (GroupId, Unfinished),
+    ) -> Result<bool, TableError> {
         let last = match work.stage {
             Stage::Queued => Step::Expire(work.index),
             Stage::Locked(id) => Step::Unlock(id),
@@ -117,7 +121,7 @@ impl Catalog {
     }
 
     /// Like `step`, but returns `false` for a group whose replicas are all permanently gone.
-    async fn step_unless_lost(&self, group: u32, step: Step) -> Result<bool, TableError> {
+    async fn step_unless_lost(&self, group: GroupId, step: Step) -> Result<bool, TableError> {
         let is_lost = || {
             self.router
                 .cluster()
@@ -128,7 +132,7 @@ impl Catalog {
             self.router.moves.agreed().await?;
             if is_lost() {
                 tracing::warn!(
-                    group,
+                    group = group.0,
                     "a transaction used a group that has lost all its replicas, and may be applied only in part"
                 );
                 return Ok(false);

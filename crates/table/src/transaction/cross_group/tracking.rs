@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::receipts::{ReplySource, RequestId};
-use mnemon_store::{Check, Commit, StoreError};
+use mnemon_store::{Check, Commit, GroupId, StoreError};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ impl Slots {
 #[derive(Debug)]
 pub struct TrackedMessage {
     first: RequestId,
-    group: u32,
+    group: GroupId,
     sent_at: Instant,
     /// The same moment, on a clock that also runs during a suspend.
     sent_since_boot: Duration,
@@ -83,7 +83,7 @@ impl Drop for TrackedMessage {
 impl Catalog {
     /// Starts tracking a message that is about to be sent to a replica. Returns `None` if the group keeps no receipts.
     #[must_use]
-    pub fn track_message(&self, group: u32) -> Option<TrackedMessage> {
+    pub fn track_message(&self, group: GroupId) -> Option<TrackedMessage> {
         self.directory().is_raft_group(group).then(|| {
             let slots = self.router.coordinators.slots.clone();
             // Take the slot first, so that the numbers of its messages increase.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::{Group, Row, StoreError, TableId};
+use mnemon_store::{Group, GroupId, Row, StoreError, TableId};
 use serde_bytes::ByteBuf;
 
 use super::{Groups, before_commit};
@@ -22,9 +22,9 @@ use crate::transaction::retry::{Again, Stop};
 #[derive(Default)]
 pub(super) struct Instant {
     /// For each group, a commit clock from before it.
-    clocks: BTreeMap<u32, u64>,
+    clocks: BTreeMap<GroupId, u64>,
     /// The replicas on this node that have all commits up to it, and so need no further barrier.
-    caught_up: BTreeMap<u32, Arc<dyn Group>>,
+    caught_up: BTreeMap<GroupId, Arc<dyn Group>>,
     /// The router's count of schema changes. The two maps say nothing about a table that has arrived since then.
     schema_changes: u64,
     /// The earliest expiry among the rows read.
@@ -32,18 +32,18 @@ pub(super) struct Instant {
 }
 
 impl Instant {
-    pub(super) fn clock_of(&self, group: u32) -> Option<u64> {
+    pub(super) fn clock_of(&self, group: GroupId) -> Option<u64> {
         self.clocks.get(&group).copied()
     }
 
     /// Whether rows that have not changed since a commit clock, and were read at `now_ms`, were the same at the instant.
-    pub(super) fn covers(&self, group: u32, changed_at: u64, now_ms: u64) -> bool {
+    pub(super) fn covers(&self, group: GroupId, changed_at: u64, now_ms: u64) -> bool {
         self.clock_of(group).is_some_and(|known| changed_at <= known)
             && self.first_expiry.is_none_or(|at_ms| now_ms < at_ms)
     }
 
     /// Records that the instant is now later than this commit clock.
-    pub(super) fn advance(&mut self, group: u32, clock: u64) {
+    pub(super) fn advance(&mut self, group: GroupId, clock: u64) {
         let known = self.clocks.entry(group).or_default();
         *known = clock.max(*known);
     }
@@ -90,7 +90,7 @@ impl Groups {
         is_outdated
     }
 
-    async fn read_dated(&mut self, group: u32, to: &Destination, key: &[u8]) -> Result<DatedRow, Stop> {
+    async fn read_dated(&mut self, group: GroupId, to: &Destination, key: &[u8]) -> Result<DatedRow, Stop> {
         let (catalog, before) = (&self.catalog, self.instant.caught_up.remove(&group));
         let Some((replica, table)) = usable_replica(catalog, group).zip(catalog.directory().admit(to, group))
         else {

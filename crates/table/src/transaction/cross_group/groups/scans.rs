@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
-use mnemon_store::{Commit, Kind, StoreError, TableId};
+use mnemon_store::{Commit, GroupId, Kind, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -173,7 +173,7 @@ impl Groups {
     async fn advance_to(
         &mut self,
         table: TableId,
-        mut newer: Vec<(Destination, u32, TableReads)>,
+        mut newer: Vec<(Destination, GroupId, TableReads)>,
         is_outdated: bool,
     ) -> Result<(), Stop> {
         let clocks = Vec::from_iter(newer.iter().map(|(_, group, reads)| (*group, reads.clock)));
