@@ -19,7 +19,7 @@ use mnemon_disc::random_uuid;
 use mnemon_eventual::{EventualReplica, HandOver, Repair};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
-use mnemon_replica::{GroupClock, Member, RaftReplica};
+use mnemon_replica::{GroupClock, Member, MemberId, RaftReplica};
 use mnemon_store::{Group, GroupId, Replica as _, Store, StoreConfig};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
@@ -134,12 +134,13 @@ impl GroupController {
             Route { peers: self.peers.clone(), replicas: self.eventual.clone(), partition: None, turn };
         let mut replication = Replication::new(route.clone(), replicas.everywhere.clone());
         let remote =
-            |member: Member| Remote { id: member.number, node: NodeId(member.node), name: member.name };
+            |member: Member| Remote { id: member.number.0, node: NodeId(member.node), name: member.name };
         let follow_members = async {
             loop {
                 let members = status.borrow_and_update().members.clone().into_iter();
-                replication
-                    .set_remotes(members.filter(|of| of.number != replicas.member).map(remote).collect());
+                replication.set_remotes(
+                    members.filter(|of| of.number != MemberId(replicas.member)).map(remote).collect(),
+                );
                 replicas.is_started.store(true, Ordering::SeqCst);
                 tokio::select! {
                     biased;
@@ -188,7 +189,7 @@ impl GroupController {
         let lags_everywhere = || {
             let nodes = everywhere.lagging().into_iter();
             everywhere.is_used()
-                && nodes.filter_map(|number| self.peers.members.node_of(number)).any(is_awaited)
+                && nodes.filter_map(|number| self.peers.members.node_of(MemberId(number))).any(is_awaited)
         };
         let until = Instant::now() + CONFIRM_TIMEOUT;
         while lags_everywhere() || partitions.iter().any(lags_in) {
@@ -212,8 +213,10 @@ impl GroupController {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().all(|of| !lagging.contains(&of.id) || is_exempt(of.node))
         };
-        let mut lagging =
-            everywhere.lagging().into_iter().filter_map(|number| self.peers.members.node_of(number));
+        let mut lagging = everywhere
+            .lagging()
+            .into_iter()
+            .filter_map(|number| self.peers.members.node_of(MemberId(number)));
         (!everywhere.is_used() || lagging.all(is_exempt))
             && partitions.iter().all(is_confirmed)
             && replicas.handing_over() == 0
@@ -225,10 +228,10 @@ impl GroupController {
         let Some(replicas) = self.eventual.get() else { return };
         let (everywhere, until) = (&replicas.everywhere, Instant::now() + CATCH_UP_WITHIN);
         let is_source =
-            |number: &u64| self.peers.is_connected(*number) && !everywhere.rejects_rows_of(*number);
+            |number: &u64| self.peers.is_connected(MemberId(*number)) && !everywhere.rejects_rows_of(*number);
         let lacks_rows = || {
             let has_copy =
-                self.peers.members.all().into_keys().any(|number| everywhere.has_loaded_from(number));
+                self.peers.members.all().into_keys().any(|number| everywhere.has_loaded_from(number.0));
             everywhere.is_used()
                 && everywhere.incomplete().iter().any(is_source)
                 && (!has_copy || Instant::now() < until)
@@ -252,11 +255,12 @@ pub(crate) async fn answer(
 ) -> Reply {
     let replicas = replicas.filter(|replicas| replicas.answers(&message));
     // A node that has left has no member ID, so its hand-over uses 0, which no member has.
-    let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
+    let number =
+        peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(MemberId::NONE));
     match number.zip(replicas) {
         Some((number, replicas)) => {
             let replica = replicas.everywhere.clone();
-            reply_blocking(move || replica.answer(number, &message)).await
+            reply_blocking(move || replica.answer(number.0, &message)).await
         }
         None => Reply::Later("the node is still starting".to_owned()),
     }

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::engine::Links;
+use crate::members::MemberId;
 
 /// Timeout of one catch-up request, after which it is repeated.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// far. Returns how many have.
 pub(crate) async fn copied(
     links: Arc<dyn Links>,
-    members: Vec<u64>,
+    members: Vec<MemberId>,
     wanted: Option<usize>,
     within: Option<Duration>,
 ) -> usize {

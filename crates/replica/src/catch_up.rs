@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::TransferError;
 use crate::member::Follower;
+use crate::members::MemberId;
 use crate::raft_replica::RaftReplica;
 use crate::timing::Timing;
 
@@ -104,7 +105,7 @@ impl Attempts {
 
 pub(crate) struct CatchUps {
     timing: Timing,
-    members: BTreeMap<u64, Attempts>,
+    members: BTreeMap<MemberId, Attempts>,
     /// The commit index at the last check. A member that has reached it is current.
     committed: u64,
     /// Why the last attempt to write a snapshot has failed.
@@ -129,12 +130,12 @@ impl CatchUps {
     }
 
     /// Whether a snapshot has been sent to `member`, or is being sent, and it is not current yet.
-    pub(crate) fn has_begun(&self, member: u64) -> bool {
+    pub(crate) fn has_begun(&self, member: MemberId) -> bool {
         self.members.get(&member).is_some_and(|attempts| attempts.started.is_some())
     }
 
     /// Returns whether a transfer may start now. `loss` is the cause if the previous snapshot was not enough.
-    pub(crate) fn begin(&mut self, member: u64, loss: &Obstacle, tick: u64) -> bool {
+    pub(crate) fn begin(&mut self, member: MemberId, loss: &Obstacle, tick: u64) -> bool {
         if std::mem::take(&mut self.members.entry(member).or_default().has_delivered) {
             self.fail(member, loss.clone(), tick);
         }
@@ -146,17 +147,17 @@ impl CatchUps {
         may_start
     }
 
-    pub(crate) fn record_delivery(&mut self, member: u64) {
+    pub(crate) fn record_delivery(&mut self, member: MemberId) {
         self.members.entry(member).or_default().has_delivered = true;
     }
 
     /// Call this if the member may have restarted before it installed a delivered snapshot.
-    pub(crate) fn forget_delivery(&mut self, member: u64) {
+    pub(crate) fn forget_delivery(&mut self, member: MemberId) {
         self.members.entry(member).and_modify(|attempts| attempts.has_delivered = false);
     }
 
     /// Records a failed transfer. The pause doubles, and from the second failure on is at least as long as the attempt.
-    pub(crate) fn fail(&mut self, member: u64, obstacle: Obstacle, tick: u64) {
+    pub(crate) fn fail(&mut self, member: MemberId, obstacle: Obstacle, tick: u64) {
         let is_cheap = matches!(obstacle, Obstacle::Shortage(Shortage::Space(Some(_)) | Shortage::Memory(_)));
         let longest = self.timing.ticks_in(if is_cheap { MAX_CHEAP_PAUSE } else { MAX_PAUSE });
         let attempts = self.members.entry(member).or_default();
@@ -195,7 +196,7 @@ impl CatchUps {
     }
 
     /// The members that keep failing to catch up.
-    pub(crate) fn failing(&self, tick: u64) -> impl Iterator<Item = (u64, Obstacle)> {
+    pub(crate) fn failing(&self, tick: u64) -> impl Iterator<Item = (MemberId, Obstacle)> {
         let patience = self.timing.ticks_in(REPORT_AFTER);
         self.members.iter().filter_map(move |(member, attempts)| match &attempts.obstacle {
             Some((cause, since)) if attempts.failures > 1 && tick - since >= patience => {
@@ -215,7 +216,7 @@ impl CatchUps {
     }
 
     /// Whether `member` was behind at the last check.
-    pub(crate) fn is_behind(&self, member: u64) -> bool {
+    pub(crate) fn is_behind(&self, member: MemberId) -> bool {
         self.members.contains_key(&member)
     }
 }
@@ -223,7 +224,7 @@ impl CatchUps {
 /// The state of lagging members, as a replica's engine has published it.
 #[derive(Default)]
 pub(crate) struct CatchUpReport {
-    pub(crate) failing: BTreeMap<u64, Obstacle>,
+    pub(crate) failing: BTreeMap<MemberId, Obstacle>,
     pub(crate) is_sending_snapshot: bool,
     /// Whether this replica follows a leader, and has entries or a snapshot that wait for disk space.
     pub(crate) awaits_space: bool,
@@ -233,7 +234,7 @@ impl RaftReplica {
     /// The members that keep failing to catch up, by ID. A leader reports its reachable followers, and a follower
     /// reports itself if its disk is full.
     #[must_use]
-    pub fn failing_catch_ups(&self) -> BTreeMap<u64, Obstacle> {
+    pub fn failing_catch_ups(&self) -> BTreeMap<MemberId, Obstacle> {
         let report = self.shared.catch_up.lock();
         let (mut failing, awaits_space) = (report.failing.clone(), report.awaits_space);
         drop(report);
@@ -276,9 +277,9 @@ impl RaftReplica {
 mod tests {
     use super::*;
 
-    fn observe(catch_ups: &mut CatchUps, matched: u64, last: u64, tick: u64) -> Vec<(u64, Obstacle)> {
+    fn observe(catch_ups: &mut CatchUps, matched: u64, last: u64, tick: u64) -> Vec<(MemberId, Obstacle)> {
         let follower =
-            Follower { number: 2, matched, position: Some(matched), next_index: Some(matched + 1) };
+            Follower { number: MemberId(2), matched, position: Some(matched), next_index: Some(matched + 1) };
         catch_ups.check(
             &[Observation { follower, is_responsive: true, has_snapshot: true, is_away: false }],
             (last, last),
@@ -293,7 +294,7 @@ mod tests {
             let mut catch_ups = CatchUps::new(Timing::default());
             let mut reports = (0..100)
                 .map(|second| observe(&mut catch_ups, speed * second, 1_000 + 10 * second, 20 * second));
-            assert_eq!(reports.any(|failing| failing == [(2, Obstacle::TooSlow)]), is_too_slow);
+            assert_eq!(reports.any(|failing| failing == [(MemberId(2), Obstacle::TooSlow)]), is_too_slow);
             assert_eq!(observe(&mut catch_ups, 2_000, 2_000, 2_000), []);
         }
     }
@@ -303,12 +304,12 @@ mod tests {
         let mut catch_ups = CatchUps::new(Timing::default());
         let mut transfers = 0;
         for tick in 0..2_000 {
-            if catch_ups.begin(2, &Obstacle::TooSlow, tick) {
+            if catch_ups.begin(MemberId(2), &Obstacle::TooSlow, tick) {
                 transfers += 1;
-                catch_ups.record_delivery(2);
+                catch_ups.record_delivery(MemberId(2));
             }
         }
         assert!((5..15).contains(&transfers), "{transfers} transfers");
-        assert_eq!(Vec::from_iter(catch_ups.failing(2_000)), [(2, Obstacle::TooSlow)]);
+        assert_eq!(Vec::from_iter(catch_ups.failing(2_000)), [(MemberId(2), Obstacle::TooSlow)]);
     }
 }

@@ -4,6 +4,7 @@ use mnemon_store::StoreError;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::Body;
+use crate::members::MemberId;
 use crate::raft_replica::RaftReplica;
 
 /// The default placement of a cluster.
@@ -12,7 +13,7 @@ pub struct DefaultCopies {
     /// The placement, in its text form.
     pub placement: String,
     /// The highest member ID when an operator chose it, or 0 if the cluster was founded with it.
-    pub last_member: u64,
+    pub last_member: MemberId,
 }
 
 impl RaftReplica {

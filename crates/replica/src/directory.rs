@@ -18,7 +18,7 @@ use crate::error::GroupError;
 use crate::failover::Failover;
 use crate::group_storage::GroupStorage;
 use crate::log::SnapshotMark;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::quarantine::Estimates;
 use crate::registry::ReplicaRegistry;
 use crate::snapshots::Writing;
@@ -39,7 +39,7 @@ pub(crate) struct SnapshotMeta {
     /// The cluster that the group belongs to.
     pub(crate) cluster: u128,
     /// The member whose directory this is.
-    pub(crate) own: u64,
+    pub(crate) own: MemberId,
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) voters: Voters,
@@ -163,7 +163,7 @@ pub struct Membership {
     /// The cluster ID.
     pub cluster: u128,
     /// The member's ID in the group.
-    pub member: u64,
+    pub member: MemberId,
 }
 
 /// A member's directory, possibly not yet initialized.
@@ -266,7 +266,7 @@ impl GroupDirectory {
     pub fn found(
         &mut self,
         (cluster, group): (u128, GroupId),
-        own: u64,
+        own: MemberId,
         members: &[Member],
         store: &Store,
     ) -> Result<(), GroupError> {
@@ -289,8 +289,8 @@ impl GroupDirectory {
         placement: String,
         store: &Store,
     ) -> Result<(), GroupError> {
-        let mut machine = StateMachine::with_members(GroupId(0), std::slice::from_ref(founder));
-        machine.default_copies = Some(DefaultCopies { placement, last_member: 0 });
+        let mut machine = StateMachine::with_members(GroupId::MAIN, std::slice::from_ref(founder));
+        machine.default_copies = Some(DefaultCopies { placement, last_member: MemberId::NONE });
         self.found_with(machine, Membership { cluster, member: founder.number }, store)
     }
 
@@ -336,7 +336,7 @@ impl GroupDirectory {
             hard: HardStateRecord::default(),
             age: 0,
             // The real group number arrives with the snapshot.
-            machine: StateMachine::with_members(GroupId(0), members),
+            machine: StateMachine::with_members(GroupId::MAIN, members),
             tables: store.group_snapshot()?.tables().to_vec(),
         })
     }
@@ -437,7 +437,7 @@ mod tests {
         let mut machine = StateMachine::default();
         let make = GroupChange::MakeInRam { nodes: vec![10], copies: None };
         machine.groups.change(make, &BTreeMap::new()).unwrap();
-        machine.zones.insert(1, "east".to_owned());
+        machine.zones.insert(MemberId(1), "east".to_owned());
         let unregistered = machine.clone();
         let register = GroupChange::Registry { group: GroupId(1), change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
@@ -447,10 +447,10 @@ mod tests {
         let snapshot = SnapshotMeta {
             format: FORMAT,
             cluster: 1,
-            own: 1,
+            own: MemberId(1),
             index: INITIAL_INDEX,
             term: INITIAL_INDEX,
-            voters: Voters::first(&[1]),
+            voters: Voters::first(&[MemberId(1)]),
             hard: HardStateRecord::default(),
             age: 0,
             machine,
@@ -460,7 +460,8 @@ mod tests {
         mnemon_testkit::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
 
         let mut founded = snapshot.clone();
-        founded.machine.default_copies = Some(DefaultCopies { placement: "all".to_owned(), last_member: 0 });
+        founded.machine.default_copies =
+            Some(DefaultCopies { placement: "all".to_owned(), last_member: MemberId::NONE });
         assert_eq!(SnapshotMeta::read(&founded.to_bytes().unwrap()).unwrap().machine, founded.machine);
 
         let mut recovered = snapshot.clone();

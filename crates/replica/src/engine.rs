@@ -45,7 +45,7 @@ use crate::journal::{Journal, ResumePosition};
 use crate::lease::LeaseKeeper;
 use crate::log_memory::LogShare;
 use crate::member::{Member, Need, Work, is_leader_message, is_snapshot, is_vote_request};
-use crate::members::{self, MemberChange};
+use crate::members::{self, MemberChange, MemberId};
 use crate::proposals::Answer;
 use crate::reads::Reads;
 use crate::retention::Retention;
@@ -90,20 +90,20 @@ pub(crate) enum Input {
     /// A RAM group's async task has left work for the engine's thread.
     Resume,
     Change(MemberChange),
-    HandOver(u64),
+    HandOver(MemberId),
     Summarize(tokio::sync::oneshot::Sender<LogSummary>),
     Recover(Survivors),
     Save(Box<crate::GroupDirectory>, tokio::sync::oneshot::Sender<Result<(), GroupError>>),
     Failover(FailoverInput),
     Fence,
     /// Makes this member start a new generation. The number is the highest member ID of earlier generations.
-    StartGeneration(members::Member, u64),
-    Lost(u64),
+    StartGeneration(members::Member, MemberId),
+    Lost(MemberId),
     /// The connection to a member has closed, or has been silent for the given number of milliseconds.
-    Disconnected(u64, u64),
+    Disconnected(MemberId, u64),
     ReceivedSnapshot(Box<ReceivedSnapshot>),
     Done(Done),
-    Footprint(u64, tokio::sync::oneshot::Sender<crate::Footprint>),
+    Footprint(MemberId, tokio::sync::oneshot::Sender<crate::Footprint>),
     End,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct Engine {
     pub(crate) jobs: Vec<Job>,
     writing: SnapshotState,
     /// The ID of the latest snapshot transfer to each member.
-    transfers: BTreeMap<u64, u64>,
+    transfers: BTreeMap<MemberId, u64>,
     catch_ups: CatchUps,
     retention: Retention,
     schedule: CheckpointSchedule,
@@ -303,8 +303,8 @@ impl Engine {
         Ok(())
     }
 
-    fn hand_over(&mut self, to: u64) {
-        self.leasing.hand_over(&self.context.shared.lease, self.member.leader().0);
+    fn hand_over(&mut self, to: MemberId) {
+        self.leasing.hand_over(&self.context.shared.lease, self.member.term());
         self.member.hand_over(to);
     }
 
@@ -321,8 +321,8 @@ impl Engine {
             Frame::DiscFull(member) => self.handle_disc_full(member),
             Frame::Resend(round) => self.handle_resend(round),
             // Addressed to the member ID that this node had before it restarted.
-            Frame::Raft { message, .. } if message.to != self.base.own => {}
-            Frame::Raft { message, .. } if self.fence.blocks(message.from) => {}
+            Frame::Raft { message, .. } if MemberId(message.to) != self.base.own => {}
+            Frame::Raft { message, .. } if self.fence.blocks(MemberId(message.from)) => {}
             Frame::Quiesce { to, .. } if to != self.base.own => {}
             Frame::Quiesce { from, term, word, .. } => self.handle_quiesce(from, term, word),
             Frame::Raft { message, .. } if !self.wake_for_message(&message) => {}
@@ -332,7 +332,7 @@ impl Engine {
             // Do not vote: the current leader may still hold a lease.
             Frame::Raft { message, .. } if is_vote_request(&message) && self.has_recent_leader() => {}
             Frame::Raft { time_ms, message } => {
-                let (from, is_word) = (message.from, is_leader_message(&message));
+                let (from, is_word) = (MemberId(message.from), is_leader_message(&message));
                 self.peer_activity.heard(from, self.ticks);
                 self.large_appends.record_response(&message);
                 if message.get_msg_type() == MessageType::MsgReadIndex
@@ -343,7 +343,7 @@ impl Engine {
                 }
                 let is_read_reply = message.get_msg_type() == MessageType::MsgReadIndexResp;
                 self.member.step(*message);
-                if (is_word || is_read_reply) && from == self.member.leader().1 {
+                if (is_word || is_read_reply) && from == self.member.leader() {
                     self.follow_time(time_ms);
                     if is_word {
                         self.heard = self.ticks;
@@ -500,7 +500,7 @@ impl Engine {
             let Some(asked_ms) = self.reads.answered(&question, index) else { continue };
             self.confirm_time();
             if self.member.is_leader() {
-                self.leasing.answered(&self.context.shared.lease, self.member.leader().0, asked_ms);
+                self.leasing.answered(&self.context.shared.lease, self.member.term(), asked_ms);
             }
         }
         self.reads.applied(self.context.shared.applied());

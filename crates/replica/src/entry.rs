@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoded_body::{EncodedBody, decode_write, split_pipeline};
 use crate::losses::LossChange;
+use crate::members::MemberId;
 use crate::names::NameChange;
 use crate::placement::GroupChange;
 
@@ -28,7 +29,7 @@ pub(crate) struct Entry<'a> {
 /// Identifies a proposer: a member and one run of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Proposer {
-    pub(crate) member: u64,
+    pub(crate) member: MemberId,
     /// The start number of that run, which increases with every restart.
     pub(crate) start: u64,
 }
@@ -60,7 +61,7 @@ pub(crate) enum Body<'a> {
     Table(NewTable),
     /// Changes a member's address.
     Address {
-        member: u64,
+        member: MemberId,
         address: String,
     },
     /// Reports whether the proposer has local data under a reserved table's name.
@@ -98,7 +99,7 @@ pub(crate) enum Body<'a> {
     /// Raises the format level, unless a member has joined after `last_member`.
     RaiseLevel {
         level: FormatLevel,
-        last_member: u64,
+        last_member: MemberId,
     },
     /// A step of a two-phase commit.
     Transaction(Step),
@@ -267,7 +268,7 @@ mod tests {
         pin_postcard::<ProposalHead>("proposal_head");
         let body = encode(&Body::Nothing).unwrap().into();
         let proposals =
-            &[Proposal { proposer: Proposer { member: 2, start: 3 }, number: 4, made_at: 6, body }];
+            &[Proposal { proposer: Proposer { member: MemberId(2), start: 3 }, number: 4, made_at: 6, body }];
         assert_eq!(encode(&Entry { time_ms: 9, proposals }).unwrap(), [9, 1, 2, 3, 4, 6, 1, 5]);
     }
 }

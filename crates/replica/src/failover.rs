@@ -15,18 +15,19 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::engine::{FailoverInput, Input};
-use crate::members::MemberChange;
+use crate::log_position::LogPosition;
+use crate::members::{MemberChange, MemberId};
 use crate::raft_replica::RaftReplica;
 
 /// A member's right to continue alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The member's ID.
-    pub member: u64,
+    pub member: MemberId,
     /// Its node.
     pub node: u128,
-    /// The term and index of its last entry when it asked.
-    pub last_entry: (u64, u64),
+    /// Its last entry when it asked.
+    pub last_entry: LogPosition,
 }
 
 /// The failover state of one group. Each generation of the group starts with the default.
@@ -34,20 +35,20 @@ pub struct Grant {
 pub struct Failover {
     /// Set while only this member is certain to have all acknowledged writes.
     pub grant: Option<Grant>,
-    /// The term and index of an entry that was committed after the last released grant.
-    floor: (u64, u64),
+    /// An entry that was committed after the last released grant.
+    floor: LogPosition,
 }
 
 impl Failover {
     /// Whether another member holds the grant.
     #[must_use]
-    pub fn is_held_against(&self, member: u64) -> bool {
+    pub fn is_held_against(&self, member: MemberId) -> bool {
         self.grant.is_some_and(|grant| grant.member != member)
     }
 
     /// Whether a member whose log ends at `last_entry` has missed no failover.
     #[must_use]
-    pub fn is_current(&self, member: u64, last_entry: (u64, u64)) -> bool {
+    pub fn is_current(&self, member: MemberId, last_entry: LogPosition) -> bool {
         !self.is_held_against(member) && last_entry >= self.floor
     }
 
@@ -65,7 +66,7 @@ impl Failover {
     }
 
     /// Has no effect if a later grant has replaced this one.
-    pub(crate) fn release(&mut self, grant: Grant, floor: (u64, u64)) {
+    pub(crate) fn release(&mut self, grant: Grant, floor: LogPosition) {
         if self.grant.take_if(|held| *held == grant).is_some() {
             self.floor = self.floor.max(floor);
         }
@@ -75,12 +76,12 @@ impl Failover {
 /// A replica's part in its group's quorum at one moment.
 #[derive(Clone, Debug)]
 pub struct VoterState {
-    /// The term and index of its last entry.
-    pub last_entry: (u64, u64),
+    /// Its last entry.
+    pub last_entry: LogPosition,
     /// Whether it is one of exactly two voters, and no pending change can alter that.
     pub is_one_of_two: bool,
-    pub(crate) committed: (u64, u64),
-    pub(crate) voters: Vec<u64>,
+    pub(crate) committed: LogPosition,
+    pub(crate) voters: Vec<MemberId>,
     /// The term, if it is the leader.
     pub(crate) led_term: Option<u64>,
 }
@@ -106,17 +107,17 @@ impl RaftReplica {
     }
 
     /// Continues alone if the main group has excluded the only other voter.
-    pub fn continue_without(&self, excluded: BTreeSet<u64>) {
+    pub fn continue_without(&self, excluded: BTreeSet<MemberId>) {
         self.send_input(Input::Failover(FailoverInput::Excluded(excluded)));
     }
 
     /// Proposes to make a voter a learner, if this member is the leader.
-    pub fn demote_member(&self, number: u64) {
+    pub fn demote_member(&self, number: MemberId) {
         self.send_input(Input::Change(MemberChange::Demote(number)));
     }
 
     /// On the leader, proves by a commit that the group no longer needs a grant. Returns the floor for its release.
-    pub async fn outlive(&self, grant: Grant) -> Option<(u64, u64)> {
+    pub async fn outlive(&self, grant: Grant) -> Option<LogPosition> {
         let term = self.voter_state().await?.term_beyond(grant)?;
         self.confirm_members().await.ok()?;
         let after = self.voter_state().await?;
@@ -128,19 +129,24 @@ impl RaftReplica {
 mod tests {
     use super::*;
 
-    fn grant(member: u64, last_entry: (u64, u64)) -> Grant {
-        Grant { member, node: member.into(), last_entry }
+    fn at(term: u64, index: u64) -> LogPosition {
+        LogPosition { term, index }
+    }
+
+    fn grant(member: MemberId, last_entry: LogPosition) -> Grant {
+        Grant { member, node: member.0.into(), last_entry }
     }
 
     #[test]
     fn a_member_that_has_missed_a_failover_gets_no_grant() {
-        let (mut failover, first, second) = (Failover::default(), grant(1, (5, 10)), grant(1, (6, 20)));
+        let (mut failover, first, second) =
+            (Failover::default(), grant(MemberId(1), at(5, 10)), grant(MemberId(1), at(6, 20)));
         assert!(failover.request(first) && failover.request(second));
-        failover.release(first, (6, 20));
-        assert!(!failover.request(grant(2, (6, 20))), "the release was late");
-        failover.release(second, (7, 30));
-        assert!(!failover.request(grant(2, (6, 40))));
-        assert!(failover.request(grant(2, (7, 30))));
+        failover.release(first, at(6, 20));
+        assert!(!failover.request(grant(MemberId(2), at(6, 20))), "the release was late");
+        failover.release(second, at(7, 30));
+        assert!(!failover.request(grant(MemberId(2), at(6, 40))));
+        assert!(failover.request(grant(MemberId(2), at(7, 30))));
     }
 
     #[test]

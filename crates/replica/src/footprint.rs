@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::engine::Input;
-use crate::members::{Member, MemberChange};
+use crate::log_position::LogPosition;
+use crate::members::{Member, MemberChange, MemberId};
 use crate::opening::Opening;
 use crate::raft_replica::RaftReplica;
 
@@ -22,7 +23,7 @@ pub struct Footprint {
     /// The member's latest start number that a logged proposal has carried.
     pub(crate) start: Option<u64>,
     /// On the leader, its term and the highest index that the member has acknowledged in that term.
-    pub(crate) acknowledged: Option<(u64, u64)>,
+    pub(crate) acknowledged: Option<LogPosition>,
     /// Whether the replica is the leader.
     pub is_from_leader: bool,
 }
@@ -48,7 +49,9 @@ impl LogExtent {
     pub fn is_older_than(&self, footprint: &Footprint) -> bool {
         // The leader of a later term may have truncated entries that were acknowledged in an earlier one.
         self.lacks_start(footprint)
-            || footprint.acknowledged.is_some_and(|acknowledged| acknowledged > (self.term, self.last_index))
+            || footprint.acknowledged.is_some_and(|acknowledged| {
+                acknowledged > LogPosition { term: self.term, index: self.last_index }
+            })
     }
 }
 
@@ -58,7 +61,7 @@ impl Opening {
     pub fn extent(&self) -> LogExtent {
         let next_start = self.opened.as_ref().map_or(u64::MAX, |opened| opened.log.next());
         let member = &self.engine.member;
-        LogExtent { next_start, term: member.leader().0, last_index: member.last_index() }
+        LogExtent { next_start, term: member.term(), last_index: member.last_index() }
     }
 
     /// The members in the snapshot and those that the log adds, with the address that they had then. Some
@@ -80,7 +83,7 @@ impl Opening {
 
 impl RaftReplica {
     /// What this replica knows about the earlier runs of `member`. Returns `None` if this replica has closed.
-    pub async fn footprint(&self, member: u64) -> Option<Footprint> {
+    pub async fn footprint(&self, member: MemberId) -> Option<Footprint> {
         let (sender, footprint) = oneshot::channel();
         self.inbox.send(Input::Footprint(member, sender)).ok()?;
         footprint.await.ok()
@@ -102,9 +105,15 @@ mod tests {
         let log = LogExtent { next_start: 40, term: 7, last_index: 100 };
         let is_older =
             |start, acknowledged| log.is_older_than(&Footprint { start, acknowledged, is_from_leader: true });
-        assert!(!is_older(None, None) && !is_older(Some(39), Some((7, 100))));
-        assert!(!is_older(None, Some((6, 120))), "a deposed leader remembers entries that were truncated");
+        assert!(!is_older(None, None) && !is_older(Some(39), Some(LogPosition { term: 7, index: 100 })));
+        assert!(
+            !is_older(None, Some(LogPosition { term: 6, index: 120 })),
+            "a deposed leader remembers entries that were truncated"
+        );
         assert!(is_older(Some(40), None));
-        assert!(is_older(None, Some((7, 101))) && is_older(None, Some((8, 90))));
+        assert!(
+            is_older(None, Some(LogPosition { term: 7, index: 101 }))
+                && is_older(None, Some(LogPosition { term: 8, index: 90 }))
+        );
     }
 }

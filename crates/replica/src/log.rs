@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError, util};
 
+use crate::log_position::LogPosition;
+use crate::members::MemberId;
 use crate::wire::{HardStateRecord, Voters, raft_snapshot};
 pub(crate) use evicted::Evicted;
 
@@ -23,6 +25,12 @@ pub(crate) struct SnapshotMark {
     pub(crate) voters: Voters,
 }
 
+impl SnapshotMark {
+    fn position(&self) -> LogPosition {
+        LogPosition { term: self.term, index: self.index }
+    }
+}
+
 /// The entries and the hard state.
 pub(crate) struct MemoryLog {
     evicted: Evicted,
@@ -30,8 +38,8 @@ pub(crate) struct MemoryLog {
     loaded: Vec<Vec<Entry>>,
     /// Set when the library has asked for evicted entries that are not loaded.
     is_read_wanted: Cell<bool>,
-    /// Index and term of the entry before the first one in memory.
-    before: (u64, u64),
+    /// The entry before the first one in memory.
+    before: LogPosition,
     entries: VecDeque<Entry>,
     bytes: u64,
     hard: HardState,
@@ -69,10 +77,10 @@ impl MemoryLog {
         // A snapshot holds only committed entries, but the last record may have an older commit index.
         let hard = HardStateRecord { commit: hard.commit.max(snapshot.index), ..hard };
         Self {
-            evicted: Evicted::after((snapshot.index, snapshot.term)),
+            evicted: Evicted::after(snapshot.position()),
             loaded: Vec::new(),
             is_read_wanted: Cell::new(false),
-            before: (snapshot.index, snapshot.term),
+            before: snapshot.position(),
             entries: VecDeque::new(),
             bytes: 0,
             hard: hard.into(),
@@ -84,11 +92,11 @@ impl MemoryLog {
     /// Appends entries. Each replaces any existing entries at or after its index.
     pub(crate) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
-            if entry.index <= self.before.0 {
+            if entry.index <= self.before.index {
                 // Already covered by a snapshot, or committed and evicted.
                 continue;
             }
-            let place = usize::try_from(entry.index - self.before.0 - 1).unwrap_or(usize::MAX);
+            let place = usize::try_from(entry.index - self.before.index - 1).unwrap_or(usize::MAX);
             assert!(place <= self.entries.len(), "entry {} would leave a gap in the log", entry.index);
             self.bytes -= self.entries.drain(place..).map(|replaced| bytes_of(&replaced)).sum::<u64>();
             self.bytes += bytes_of(&entry);
@@ -112,7 +120,7 @@ impl MemoryLog {
     pub(crate) fn reset(&mut self, snapshot: SnapshotMark) {
         self.entries.clear();
         self.bytes = 0;
-        self.before = (snapshot.index, snapshot.term);
+        self.before = snapshot.position();
         self.evicted = Evicted::after(self.before);
         self.snapshot = snapshot;
         self.is_snapshot_wanted.set(false);
@@ -127,11 +135,11 @@ impl MemoryLog {
     /// Evicts the oldest entries, up to index `until`, until the log in memory has shrunk to `bytes`.
     pub(crate) fn evict(&mut self, until: u64, bytes: u64) {
         while self.bytes > bytes
-            && self.before.0 < until
+            && self.before.index < until
             && let Some(first) = self.entries.pop_front()
         {
             self.bytes -= bytes_of(&first);
-            self.before = (first.index, first.term);
+            self.before = LogPosition::of(&first);
             self.evicted.push(first);
         }
     }
@@ -150,7 +158,7 @@ impl MemoryLog {
     /// Drops the evicted entries up to `until`, even if no snapshot covers them. A member that needs them waits for
     /// one.
     pub(crate) fn forget_evicted(&mut self, until: u64) {
-        self.evicted.forget(until.min(self.before.0));
+        self.evicted.forget(until.min(self.before.index));
     }
 
     /// Like [`Self::evict`], for entries that the disk does not hold either.
@@ -166,7 +174,7 @@ impl MemoryLog {
 
     /// The index before the first entry in memory.
     pub(crate) fn memory_start(&self) -> u64 {
-        self.before.0
+        self.before.index
     }
 
     pub(crate) fn evicted(&self) -> &Evicted {
@@ -182,7 +190,7 @@ impl MemoryLog {
     /// be read.
     pub(crate) fn retain_loaded(&mut self, next: &[u64]) -> Option<u64> {
         self.is_read_wanted.set(false);
-        let evicted = self.start() + 1..=self.before.0;
+        let evicted = self.start() + 1..=self.before.index;
         let next = || next.iter().copied().filter(|index| evicted.contains(index));
         self.loaded.retain(|batch| next().any(|index| tail(batch, index).is_some()));
         next().find(|index| self.loaded.iter().all(|batch| tail(batch, *index).is_none()))
@@ -214,7 +222,9 @@ impl MemoryLog {
     /// Whether an entry after index `from`, up to `to`, changes the members.
     pub(crate) fn has_member_change(&self, from: u64, to: u64) -> bool {
         let place = |index: u64| {
-            usize::try_from(index.saturating_sub(self.before.0)).unwrap_or(usize::MAX).min(self.entries.len())
+            usize::try_from(index.saturating_sub(self.before.index))
+                .unwrap_or(usize::MAX)
+                .min(self.entries.len())
         };
         self.entries
             .range(place(from)..place(to.max(from)))
@@ -231,17 +241,16 @@ impl MemoryLog {
     }
 
     /// Whether the snapshot includes a member, and the log has all entries after it.
-    pub(crate) fn has_snapshot_for(&self, member: u64) -> bool {
+    pub(crate) fn has_snapshot_for(&self, member: MemberId) -> bool {
         self.snapshot.index >= self.start() && self.snapshot.voters.contains(member)
     }
 
-    /// Term and index of the last entry.
-    pub(crate) fn last_entry(&self) -> (u64, u64) {
-        self.entries.back().map_or((self.before.1, self.before.0), |last| (last.term, last.index))
+    pub(crate) fn last_entry(&self) -> LogPosition {
+        self.entries.back().map_or(self.before, LogPosition::of)
     }
 
     fn last(&self) -> u64 {
-        self.before.0 + self.entries.len() as u64
+        self.before.index + self.entries.len() as u64
     }
 }
 
@@ -260,7 +269,7 @@ impl Storage for MemoryLog {
         if low <= self.start() {
             return Err(Error::Store(StorageError::Compacted));
         }
-        if low <= self.before.0 {
+        if low <= self.before.index {
             // Evicted entries are applied, so the library asks for them only to send them.
             let Some(loaded) = self.loaded.iter().find_map(|batch| tail(batch, low)) else {
                 self.is_read_wanted.set(true);
@@ -271,15 +280,15 @@ impl Storage for MemoryLog {
         if high > self.last() + 1 {
             return Err(Error::Store(StorageError::Unavailable));
         }
-        let place = |index: u64| usize::try_from(index - self.before.0 - 1).unwrap_or(usize::MAX);
+        let place = |index: u64| usize::try_from(index - self.before.index - 1).unwrap_or(usize::MAX);
         Ok(page(self.entries.range(place(low)..place(high)), max_size.into()))
     }
 
     fn term(&self, index: u64) -> Result<u64> {
-        if index <= self.before.0 {
+        if index <= self.before.index {
             return self.evicted.term(index).ok_or(Error::Store(StorageError::Compacted));
         }
-        let place = usize::try_from(index - self.before.0 - 1).unwrap_or(usize::MAX);
+        let place = usize::try_from(index - self.before.index - 1).unwrap_or(usize::MAX);
         self.entries.get(place).map(|entry| entry.term).ok_or(Error::Store(StorageError::Unavailable))
     }
 
@@ -294,7 +303,7 @@ impl Storage for MemoryLog {
     /// Returns the snapshot only if its configuration includes member `to`. Otherwise requests a new one.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         let snapshot = &self.snapshot;
-        if snapshot.index < request_index || !self.has_snapshot_for(to) {
+        if snapshot.index < request_index || !self.has_snapshot_for(MemberId(to)) {
             self.request_snapshot();
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
@@ -311,7 +320,7 @@ mod tests {
     }
 
     fn log() -> MemoryLog {
-        let snapshot = SnapshotMark { index: 5, term: 5, voters: Voters::first(&[1]) };
+        let snapshot = SnapshotMark { index: 5, term: 5, voters: Voters::first(&[MemberId(1)]) };
         let mut log = MemoryLog::new(snapshot, HardStateRecord::default());
         log.append([entry(6, 5), entry(7, 5), entry(8, 5)]);
         log
@@ -330,7 +339,11 @@ mod tests {
         let mut log = log();
         assert_eq!(log.snapshot(0, 1).unwrap().get_metadata().index, 5);
         assert!(log.snapshot(0, 2).is_err() && log.is_snapshot_wanted());
-        log.set_snapshot(SnapshotMark { index: 7, term: 5, voters: Voters::first(&[1, 2]) });
+        log.set_snapshot(SnapshotMark {
+            index: 7,
+            term: 5,
+            voters: Voters::first(&[MemberId(1), MemberId(2)]),
+        });
         log.shorten(6, 0);
         assert_eq!((log.first_index().unwrap(), log.last_index().unwrap()), (7, 8));
         assert_eq!(log.snapshot(6, 2).unwrap().get_metadata().index, 7);
@@ -354,7 +367,7 @@ mod tests {
         log.shorten(7, 0);
         assert_eq!((log.first_index().unwrap(), log.term(7).unwrap()), (8, 5));
         assert!(log.snapshot(0, 1).is_err() && log.is_snapshot_wanted());
-        log.set_snapshot(SnapshotMark { index: 8, term: 5, voters: Voters::first(&[1]) });
+        log.set_snapshot(SnapshotMark { index: 8, term: 5, voters: Voters::first(&[MemberId(1)]) });
         assert_eq!(log.snapshot(0, 1).unwrap().get_metadata().index, 8);
         log.forget_snapshot();
         assert!(log.snapshot(0, 1).is_err() && log.is_snapshot_wanted());

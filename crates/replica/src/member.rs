@@ -21,7 +21,8 @@ use raft::{CAMPAIGN_TRANSFER, Config, ProgressState, RawNode, SnapshotStatus, St
 use slog::{Discard, Logger, o};
 
 use crate::log::{MemoryLog, SnapshotMark};
-use crate::members::MemberChange;
+use crate::log_position::LogPosition;
+use crate::members::{MemberChange, MemberId};
 use crate::wire::{HardStateRecord, Voters};
 use windows::{APPENDS_MAX, Windows};
 
@@ -61,7 +62,7 @@ pub(crate) struct Work {
 /// A leader's view of another member.
 #[derive(Clone, Copy)]
 pub(crate) struct Follower {
-    pub(crate) number: u64,
+    pub(crate) number: MemberId,
     /// The last index that it has acknowledged.
     pub(crate) matched: u64,
     /// The index after which it needs entries, or `None` if the log no longer has them.
@@ -90,7 +91,7 @@ impl Member {
     ///
     /// # Errors
     /// The library's error for an invalid configuration.
-    pub(crate) fn new(id: u64, log: MemoryLog, election_ticks: usize) -> raft::Result<Self> {
+    pub(crate) fn new(MemberId(id): MemberId, log: MemoryLog, election_ticks: usize) -> raft::Result<Self> {
         let config = Config {
             id,
             election_tick: election_ticks,
@@ -163,7 +164,7 @@ impl Member {
         self.log_mut().add_loaded(batch);
         for follower in self.followers() {
             if follower.next_index.is_some_and(|next| indexes.contains(&next)) {
-                self.node.raft.send_append(follower.number);
+                self.node.raft.send_append(follower.number.0);
             }
         }
     }
@@ -216,9 +217,9 @@ impl Member {
         self.node.raft.raft_log.last_index()
     }
 
-    /// The term and index of the last log entry, including entries that were just proposed.
-    pub(crate) fn last_entry(&self) -> (u64, u64) {
-        (self.node.raft.raft_log.last_term(), self.last_index())
+    /// The last log entry, including entries that were just proposed.
+    pub(crate) fn last_entry(&self) -> LogPosition {
+        LogPosition { term: self.node.raft.raft_log.last_term(), index: self.last_index() }
     }
 
     /// Becomes a follower without a leader.
@@ -233,13 +234,13 @@ impl Member {
     }
 
     /// On the leader, the learners that have caught up and can be promoted.
-    pub(crate) fn next_voters(&self) -> Vec<u64> {
+    pub(crate) fn next_voters(&self) -> Vec<MemberId> {
         if !self.is_leader() || self.voters.is_joint() {
             return Vec::new();
         }
         let (prs, committed) = (self.node.raft.prs(), self.node.raft.raft_log.committed);
-        let has_caught_up = |number: &u64| {
-            let progress = prs.get(*number);
+        let has_caught_up = |number: &MemberId| {
+            let progress = prs.get(number.0);
             progress.is_some_and(|of| {
                 of.recent_active && of.matched + MAX_PROMOTION_LAG >= committed && of.matched > 0
             })
@@ -248,9 +249,9 @@ impl Member {
     }
 
     /// Keeps a learner from being promoted until it replies again.
-    pub(crate) fn mark_learner_inactive(&mut self, number: u64) {
+    pub(crate) fn mark_learner_inactive(&mut self, number: MemberId) {
         if self.voters.learners.contains(&number)
-            && let Some(progress) = self.node.raft.mut_prs().get_mut(number)
+            && let Some(progress) = self.node.raft.mut_prs().get_mut(number.0)
         {
             progress.recent_active = false;
         }
@@ -258,32 +259,32 @@ impl Member {
 
     /// Whether a quorum can be formed without `follower`, from this leader and the voters that are ahead of
     /// `follower`.
-    pub(crate) fn is_spare(&self, follower: u64) -> bool {
+    pub(crate) fn is_spare(&self, follower: MemberId) -> bool {
         let (raft, voters) = (&self.node.raft, &self.voters.voters);
-        let rank = |number: u64| (raft.prs().get(number).map(|progress| progress.matched), number);
-        let ahead = voters.iter().filter(|voter| **voter == raft.id || rank(**voter) > rank(follower));
+        let rank = |number: MemberId| (raft.prs().get(number.0).map(|progress| progress.matched), number);
+        let ahead = voters.iter().filter(|voter| voter.0 == raft.id || rank(**voter) > rank(follower));
         ahead.count() > voters.len() / 2
     }
 
     /// Another voter that has recently replied to this leader.
-    pub(crate) fn active_voter(&self, qualifies: impl Fn(u64) -> bool) -> Option<u64> {
+    pub(crate) fn active_voter(&self, qualifies: impl Fn(MemberId) -> bool) -> Option<MemberId> {
         let (prs, own) = (self.node.raft.prs(), self.node.raft.id);
-        let is_present = |number: &u64| prs.get(*number).is_some_and(|progress| progress.recent_active);
+        let is_present = |number: &MemberId| prs.get(number.0).is_some_and(|progress| progress.recent_active);
         self.voters
             .voters
             .iter()
             .copied()
-            .find(|number| *number != own && is_present(number) && qualifies(*number))
+            .find(|number| number.0 != own && is_present(number) && qualifies(*number))
     }
 
     /// On the leader, the number of entries by which the slowest recently active member lags.
     pub(crate) fn max_follower_lag(&self) -> u64 {
-        self.log().last_entry().1.saturating_sub(self.min_active_match_index())
+        self.log().last_entry().index.saturating_sub(self.min_active_match_index())
     }
 
     /// On the leader, each member's ID and the last index that it has acknowledged.
-    pub(crate) fn match_indexes(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.node.raft.prs().iter().map(|(number, progress)| (*number, progress.matched))
+    pub(crate) fn match_indexes(&self) -> impl Iterator<Item = (MemberId, u64)> {
+        self.node.raft.prs().iter().map(|(number, progress)| (MemberId(*number), progress.matched))
     }
 
     /// On the leader, the other members in the order of their IDs.
@@ -295,7 +296,7 @@ impl Member {
             // Entries or a snapshot may be in transit, and the log after them is still of use.
             let sent = next_index.map_or(progress.pending_snapshot, |next| next.saturating_sub(1));
             let position = [progress.matched, sent].into_iter().find(|index| *index >= start);
-            Follower { number: *number, matched: progress.matched, position, next_index }
+            Follower { number: MemberId(*number), matched: progress.matched, position, next_index }
         }));
         followers.sort_unstable_by_key(|follower| follower.number);
         followers
@@ -311,26 +312,27 @@ impl Member {
     }
 
     /// On the leader, the lowest match index of the other members selected by `counts`. Otherwise `u64::MAX`.
-    pub(crate) fn min_match_index(&self, counts: impl Fn(u64) -> bool) -> u64 {
+    pub(crate) fn min_match_index(&self, counts: impl Fn(MemberId) -> bool) -> u64 {
         let raft = &self.node.raft;
         let picked = raft
             .prs()
             .iter()
-            .filter(|(number, _)| self.is_leader() && **number != raft.id && counts(**number));
+            .filter(|(number, _)| self.is_leader() && **number != raft.id && counts(MemberId(**number)));
         picked.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
     /// The IDs of the other members.
-    pub(crate) fn others(&self) -> Vec<u64> {
+    pub(crate) fn others(&self) -> Vec<MemberId> {
         let members = self.node.raft.prs().iter().map(|(number, _)| *number);
-        members.filter(|number| *number != self.node.raft.id).collect()
+        members.filter(|number| *number != self.node.raft.id).map(MemberId).collect()
     }
 
     /// Whether there is a leader and all entries are committed. On the leader, all members must also have
     /// them.
     pub(crate) fn has_settled(&self) -> bool {
-        let (raft, last) = (&self.node.raft, self.log().last_entry().1);
-        let has_all = |number: &u64| raft.prs().get(*number).is_some_and(|progress| progress.matched == last);
+        let (raft, last) = (&self.node.raft, self.log().last_entry().index);
+        let has_all =
+            |number: &MemberId| raft.prs().get(number.0).is_some_and(|progress| progress.matched == last);
         raft.leader_id > 0
             && raft.lead_transferee.is_none()
             && !self.voters.is_joint()
@@ -363,9 +365,13 @@ impl Member {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// The current term and leader. The leader is 0 if there is none.
-    pub(crate) fn leader(&self) -> (u64, u64) {
-        (self.node.raft.term, self.node.raft.leader_id)
+    pub(crate) fn term(&self) -> u64 {
+        self.node.raft.term
+    }
+
+    /// The current leader, or [`MemberId::NONE`].
+    pub(crate) fn leader(&self) -> MemberId {
+        MemberId(self.node.raft.leader_id)
     }
 
     /// Whether the current term is durable.
@@ -393,7 +399,7 @@ impl Member {
     }
 
     /// Becomes leader immediately if this member is the only voter.
-    pub(crate) fn campaign_if_sole_voter(&mut self, id: u64) {
+    pub(crate) fn campaign_if_sole_voter(&mut self, id: MemberId) {
         if self.voters.voters == [id] {
             // If this fails, the election timeout starts an election later.
             drop(self.node.campaign());
@@ -401,19 +407,19 @@ impl Member {
     }
 
     /// Transfers leadership to another member.
-    pub(crate) fn hand_over(&mut self, to: u64) {
-        self.node.transfer_leader(to);
+    pub(crate) fn hand_over(&mut self, to: MemberId) {
+        self.node.transfer_leader(to.0);
     }
 
     /// Reports that messages to `member` may have been lost.
-    pub(crate) fn lost(&mut self, member: u64) {
-        self.node.report_unreachable(member);
+    pub(crate) fn lost(&mut self, member: MemberId) {
+        self.node.report_unreachable(member.0);
     }
 
     /// Reports whether `member` received a snapshot.
-    pub(crate) fn report_snapshot(&mut self, member: u64, has_arrived: bool) {
+    pub(crate) fn report_snapshot(&mut self, member: MemberId, has_arrived: bool) {
         let status = if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
-        self.node.report_snapshot(member, status);
+        self.node.report_snapshot(member.0, status);
     }
 
     pub(crate) fn log(&self) -> &MemoryLog {
@@ -483,7 +489,7 @@ impl Member {
         log.append(record.entries.iter().cloned());
         debug_assert!(hard.term >= log.hard().term, "the term never decreases");
         debug_assert!(hard.commit >= log.hard().commit, "the commit index never decreases");
-        debug_assert!(hard.commit <= log.last_entry().1, "committed entries are in the log");
+        debug_assert!(hard.commit <= log.last_entry().index, "committed entries are in the log");
         debug_assert!(
             hard.term > log.hard().term || [0, hard.vote].contains(&log.hard().vote),
             "a member votes once per term"

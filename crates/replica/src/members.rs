@@ -14,11 +14,36 @@ use crate::survivors::Survivors;
 /// learners.
 pub const VOTERS_MAX: usize = 5;
 
+/// A member's ID in its group. IDs only grow, and are never reused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct MemberId(pub u64);
+
+impl MemberId {
+    /// Precedes every ID. The Raft library uses it for an unknown leader.
+    pub const NONE: Self = Self(0);
+
+    /// The ID of the member that founds a group.
+    pub const FIRST: Self = Self(1);
+
+    /// The following ID.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
+impl std::fmt::Display for MemberId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 /// A node that has a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its member ID in the group. IDs are never reused.
-    pub number: u64,
+    /// Its member ID in the group.
+    pub number: MemberId,
     /// The permanent node ID of its data directory.
     pub node: u128,
     /// Its name.
@@ -32,21 +57,21 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberChange {
     /// Adds a member as a learner. It may replace a member with the same name.
-    Add { member: Member, replaces: Option<u64> },
+    Add { member: Member, replaces: Option<MemberId> },
     /// Promotes a learner that has caught up to a voter.
-    Promote(u64),
+    Promote(MemberId),
     /// Removes a member.
-    Remove(u64),
+    Remove(MemberId),
     /// Demotes a voter to a learner.
-    Demote(u64),
+    Demote(MemberId),
     /// Makes this member the only voter. Occurs only in logs of earlier versions.
-    Force(u64),
+    Force(MemberId),
     /// Records a recovery from the loss of the quorum.
     Recover(Survivors),
 }
 
 /// The name of a member's node, for log messages.
-pub(crate) fn node_name<'m>(members: impl IntoIterator<Item = &'m Member>, number: u64) -> String {
+pub(crate) fn node_name<'m>(members: impl IntoIterator<Item = &'m Member>, number: MemberId) -> String {
     let found = members.into_iter().find(|member| member.number == number);
     found.map_or_else(|| "(unknown)".to_owned(), |member| member.name.clone())
 }
@@ -58,13 +83,14 @@ impl MemberChange {
     }
 
     /// Whether the change only demotes or removes this member.
-    pub(crate) fn takes_vote_of(&self, member: u64) -> bool {
+    pub(crate) fn takes_vote_of(&self, member: MemberId) -> bool {
         matches!(self, Self::Demote(number) | Self::Remove(number) if *number == member)
     }
 
     /// Describes the change for the log. `members` are the members before the change.
-    pub(crate) fn describe(&self, members: &BTreeMap<u64, Member>) -> String {
-        let node = |number: u64| format!("node {} (member {number})", node_name(members.values(), number));
+    pub(crate) fn describe(&self, members: &BTreeMap<MemberId, Member>) -> String {
+        let node =
+            |number: MemberId| format!("node {} (member {number})", node_name(members.values(), number));
         match self {
             Self::Add { member: Member { name, address, number, .. }, replaces } => {
                 let replacing =
@@ -82,7 +108,7 @@ impl MemberChange {
 
     /// Converts the change to the library's type, and encodes it as the entry's context.
     pub(crate) fn to_raft(&self) -> Result<(ConfChangeV2, Vec<u8>), StoreError> {
-        let single = |kind, number| {
+        let single = |kind, MemberId(number)| {
             let mut single = ConfChangeSingle { node_id: number, ..ConfChangeSingle::default() };
             single.set_change_type(kind);
             single
@@ -121,15 +147,15 @@ pub struct Status {
     /// All members, in order of ID.
     pub members: Vec<Member>,
     /// The IDs of the voters.
-    pub voters: Vec<u64>,
+    pub voters: Vec<MemberId>,
     /// The leader, if any.
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
     /// The highest member ID ever assigned.
-    pub last_member: u64,
+    pub last_member: MemberId,
     /// The target number of voters. Once the group has this many, further members may remain learners.
     pub enough: usize,
     /// The zones of the members that have one, by member ID.
-    pub zones: BTreeMap<u64, String>,
+    pub zones: BTreeMap<MemberId, String>,
     /// Whether this replica is [fenced](crate::RaftReplica::fence).
     pub is_fenced: bool,
     /// Main group only: the format level of the cluster.
@@ -139,19 +165,19 @@ pub struct Status {
 impl Status {
     /// Whether member `number` was removed.
     #[must_use]
-    pub fn was_removed(&self, number: u64) -> bool {
+    pub fn was_removed(&self, number: MemberId) -> bool {
         number <= self.last_member && self.members.iter().all(|member| member.number != number)
     }
 
     /// A member's address, or `None` if it is not a member.
     #[must_use]
-    pub fn address_of(&self, number: u64) -> Option<&String> {
+    pub fn address_of(&self, number: MemberId) -> Option<&String> {
         self.members.iter().find(|member| member.number == number).map(|member| &member.address)
     }
 
     /// The other voter, if `number` is one of exactly two.
     #[must_use]
-    pub fn other_voter(&self, number: u64) -> Option<u64> {
+    pub fn other_voter(&self, number: MemberId) -> Option<MemberId> {
         match self.voters[..] {
             [one, other] | [other, one] if one == number => Some(other),
             _ => None,
@@ -160,7 +186,7 @@ impl Status {
 
     /// Whether a member has its final role: it is a voter, or the group has enough voters.
     #[must_use]
-    pub fn is_settled(&self, number: u64) -> bool {
+    pub fn is_settled(&self, number: MemberId) -> bool {
         self.enough > 0 && self.voters.len() >= self.enough || self.voters.contains(&number)
     }
 }

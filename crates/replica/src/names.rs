@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::entry::{Body, Proposer};
+use crate::members::MemberId;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 
@@ -34,7 +35,7 @@ pub struct Claim {
 impl Claim {
     /// The member that has the name.
     #[must_use]
-    pub fn member(&self) -> u64 {
+    pub fn member(&self) -> MemberId {
         self.by.member
     }
 
@@ -56,7 +57,7 @@ pub(crate) enum NameChange {
     /// Releases one claim.
     Free { name: String, claim: u64 },
     /// Releases a silent member's claims up to number `up_to`.
-    FreeAll { member: u64, up_to: u64 },
+    FreeAll { member: MemberId, up_to: u64 },
 }
 
 /// The replicated state of the names.
@@ -73,7 +74,7 @@ impl Claims {
     }
 
     /// Whether this member has names.
-    pub(crate) fn has(&self, member: u64) -> bool {
+    pub(crate) fn has(&self, member: MemberId) -> bool {
         self.names.values().any(|claim| claim.by.member == member)
     }
 
@@ -123,7 +124,7 @@ impl Claims {
     }
 
     /// Releases the names of a member that was removed or has restarted.
-    pub(crate) fn release_member_names(&mut self, member: u64, publisher: &watch::Sender<Names>) {
+    pub(crate) fn release_member_names(&mut self, member: MemberId, publisher: &watch::Sender<Names>) {
         self.free(publisher, |claim| claim.by.member == member);
     }
 
@@ -208,15 +209,23 @@ mod tests {
         let mut change =
             |change, by| claims.change(change, by, &publisher).map(|(held, is_new)| (held.by, is_new));
         let take = || NameChange::Take("counter".to_owned());
-        assert_eq!(change(take(), by(2, 1)), Some((by(2, 1), true)));
-        assert_eq!(change(take(), by(2, 1)), Some((by(2, 1), false)), "a node has a name once");
-        assert_eq!(change(take(), by(3, 1)), Some((by(2, 1), false)));
-        change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(2, 1));
-        assert_eq!(change(take(), by(3, 1)), Some((by(3, 1), true)));
-        change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(2, 1));
-        change(NameChange::FreeAll { member: 3, up_to: 1 }, by(1, 1));
-        assert_eq!(change(take(), by(2, 1)), Some((by(3, 1), false)), "those were earlier claims");
-        claims.release_member_names(3, &publisher);
+        assert_eq!(change(take(), by(MemberId(2), 1)), Some((by(MemberId(2), 1), true)));
+        assert_eq!(
+            change(take(), by(MemberId(2), 1)),
+            Some((by(MemberId(2), 1), false)),
+            "a node has a name once"
+        );
+        assert_eq!(change(take(), by(MemberId(3), 1)), Some((by(MemberId(2), 1), false)));
+        change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(MemberId(2), 1));
+        assert_eq!(change(take(), by(MemberId(3), 1)), Some((by(MemberId(3), 1), true)));
+        change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(MemberId(2), 1));
+        change(NameChange::FreeAll { member: MemberId(3), up_to: 1 }, by(MemberId(1), 1));
+        assert_eq!(
+            change(take(), by(MemberId(2), 1)),
+            Some((by(MemberId(3), 1), false)),
+            "those were earlier claims"
+        );
+        claims.release_member_names(MemberId(3), &publisher);
         assert!(claims.names().is_empty());
         assert_eq!(*publisher.borrow(), *claims.names());
     }
@@ -225,7 +234,11 @@ mod tests {
     fn the_number_of_names_is_limited() {
         let (mut claims, publisher) = (Claims::default(), watch::Sender::new(Names::new()));
         let mut take = |name: usize| {
-            claims.change(NameChange::Take(name.to_string()), Proposer { member: 1, start: 1 }, &publisher)
+            claims.change(
+                NameChange::Take(name.to_string()),
+                Proposer { member: MemberId(1), start: 1 },
+                &publisher,
+            )
         };
         assert!((0..NAMES_MAX).all(|name| take(name).is_some()));
         assert_eq!(take(NAMES_MAX), None);

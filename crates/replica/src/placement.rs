@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use self::retirement::SLOTS;
 use crate::failover::{Failover, Grant};
 use crate::group_storage::{GroupStorage, ReplicaStorage};
-use crate::members::{Member, Status};
+use crate::log_position::LogPosition;
+use crate::members::{Member, MemberId, Status};
 use crate::registry::{RegistryChange, ReplicaPhase, ReplicaRegistry};
 
 /// The placement of one group.
@@ -30,7 +31,7 @@ pub struct Placed {
     /// Whether the founding has been recorded.
     pub is_founded: bool,
     /// The IDs of members that a recovery, or a failover of an earlier release, has excluded from voting.
-    pub excluded: BTreeSet<u64>,
+    pub excluded: BTreeSet<MemberId>,
     /// How the replicas are stored. Snapshots append this field at the end of their metadata.
     #[serde(skip)]
     pub storage: GroupStorage,
@@ -73,17 +74,17 @@ impl Placed {
     /// Whether a member was excluded, and another of the `voters` can replace it. An excluded member is the only
     /// voter if it has reconnected and the other voter was removed first. It then has every write.
     #[must_use]
-    pub fn must_replace(&self, member: u64, voters: &[u64]) -> bool {
+    pub fn must_replace(&self, member: MemberId, voters: &[MemberId]) -> bool {
         self.excluded.contains(&member) && voters != [member]
     }
 
     /// Whether a member could not continue without the other `voters`, because of an earlier failover.
     #[must_use]
-    pub fn is_left_behind(&self, member: u64, voters: &[u64]) -> bool {
+    pub fn is_left_behind(&self, member: MemberId, voters: &[MemberId]) -> bool {
         self.must_replace(member, voters) || voters.contains(&member) && self.failover.is_held_against(member)
     }
 
-    fn may_continue_alone(&self, member: u64) -> bool {
+    fn may_continue_alone(&self, member: MemberId) -> bool {
         let is_retired = self.is_in_ram() && self.registry.phase(member) != Some(ReplicaPhase::Active);
         !is_retired && !self.excluded.contains(&member)
     }
@@ -114,7 +115,7 @@ pub(crate) enum GroupChange {
     /// Removes this node from all groups, including groups that have no other node.
     Vacate(u128),
     /// Excludes one of two voters, so that the other can continue alone.
-    Exclude { group: GroupId, member: u64, by: u64 },
+    Exclude { group: GroupId, member: MemberId, by: MemberId },
     /// Moves the group to other nodes.
     Place { group: GroupId, nodes: Vec<u128>, copies: Option<u16> },
     /// Creates a RAM group on these nodes, or reuses an existing one.
@@ -129,7 +130,7 @@ pub(crate) enum GroupChange {
     Drain(u128),
     /// Lets `member` on `node` start the generation of a disk group that follows `generation`, and excludes the
     /// `others`.
-    Generation { group: GroupId, generation: u64, member: u64, node: u128, others: Vec<u64> },
+    Generation { group: GroupId, generation: u64, member: MemberId, node: u128, others: Vec<MemberId> },
     /// Creates a group with any storage on these nodes, or reuses an existing one.
     MakeWithStorage { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage },
     /// Records that a RAM replica of a mixed group has become a disk replica.
@@ -141,7 +142,7 @@ pub(crate) enum GroupChange {
     /// Lets one of two voters continue alone.
     Grant { group: GroupId, grant: Grant },
     /// Records that the group no longer depends on the holder of `grant`.
-    ReleaseGrant { group: GroupId, grant: Grant, floor: (u64, u64) },
+    ReleaseGrant { group: GroupId, grant: Grant, floor: LogPosition },
     /// Assigns a replica to another member, if the group is placed by count and still has the node `from`.
     Substitute { group: GroupId, from: u128, to: u128 },
     /// Deletes a group that has no tables and no unfinished transactions.
@@ -166,24 +167,24 @@ impl Groups {
     pub(crate) fn change(
         &mut self,
         change: GroupChange,
-        members: &BTreeMap<u64, Member>,
+        members: &BTreeMap<MemberId, Member>,
     ) -> Result<GroupId, StoreError> {
         match change {
             GroupChange::Vacate(node) => {
                 self.vacate(node, members);
-                Ok(GroupId(0))
+                Ok(GroupId::default())
             }
             GroupChange::Drain(node) => {
                 self.drain(node, members);
-                Ok(GroupId(0))
+                Ok(GroupId::default())
             }
             GroupChange::Withdraw(node) => {
                 self.withdraw(node, members);
-                Ok(GroupId(0))
+                Ok(GroupId::default())
             }
             GroupChange::Reinstate(node) => {
                 self.reinstate(node, members);
-                Ok(GroupId(0))
+                Ok(GroupId::default())
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC, SLOTS),
             GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM, SLOTS),
@@ -255,7 +256,7 @@ impl Groups {
         group: GroupId,
         from: u128,
         to: u128,
-        members: &BTreeMap<u64, Member>,
+        members: &BTreeMap<MemberId, Member>,
     ) -> Result<GroupId, StoreError> {
         let Placed { nodes, copies, .. } = self.get_mut(group)?;
         let is_free = copies.is_some() && !nodes.contains(&to) && members.values().any(|of| of.node == to);
@@ -332,7 +333,7 @@ impl Groups {
         self.placed.iter().find(|(_, placed)| is_same(placed)).map(|(group, _)| *group)
     }
 
-    fn withdraw(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+    fn withdraw(&mut self, node: u128, members: &BTreeMap<MemberId, Member>) {
         let before = self.placed.clone();
         self.drain(node, members);
         for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
@@ -346,7 +347,7 @@ impl Groups {
         }
     }
 
-    fn reinstate(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+    fn reinstate(&mut self, node: u128, members: &BTreeMap<MemberId, Member>) {
         for placed in self.placed.values_mut() {
             if placed.needs(node) && placed.withdrawn.remove(&node) {
                 placed.nodes.push(node);
@@ -358,7 +359,7 @@ impl Groups {
     }
 
     /// Like `vacate`, but keeps the node in the groups that would have no voter left.
-    fn drain(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+    fn drain(&mut self, node: u128, members: &BTreeMap<MemberId, Member>) {
         let before = self.placed.clone();
         self.vacate(node, members);
         for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
@@ -369,7 +370,7 @@ impl Groups {
     }
 
     /// Removes a node from all groups, and replaces it in those that are placed by count.
-    fn vacate(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+    fn vacate(&mut self, node: u128, members: &BTreeMap<MemberId, Member>) {
         let mut others = members.clone();
         others.retain(|_, member| member.node != node);
         self.hand_on(node, &others);
@@ -378,7 +379,7 @@ impl Groups {
 
     /// Adds a second node to each group that is placed by replica count and exists only on `node`, so that
     /// the second node can copy the rows.
-    fn hand_on(&mut self, node: u128, others: &BTreeMap<u64, Member>) {
+    fn hand_on(&mut self, node: u128, others: &BTreeMap<MemberId, Member>) {
         let is_last = |placed: &Placed| placed.copies.is_some() && placed.nodes == [node];
         let last: Vec<GroupId> =
             self.placed.iter().filter(|(_, placed)| is_last(placed)).map(|(group, _)| *group).collect();
@@ -391,7 +392,7 @@ impl Groups {
     }
 
     /// Reassigns a removed node's replicas to its replacement `by`, or otherwise to other nodes.
-    pub(crate) fn replace(&mut self, gone: u128, by: Option<u128>, members: &BTreeMap<u64, Member>) {
+    pub(crate) fn replace(&mut self, gone: u128, by: Option<u128>, members: &BTreeMap<MemberId, Member>) {
         for placed in self.placed.values_mut() {
             if by.is_some() && placed.needs(gone) && placed.withdrawn.remove(&gone) {
                 // The replacement also inherits the replicas of an unfinished leave.
@@ -422,7 +423,7 @@ impl Groups {
     }
 
     /// Adds the least loaded nodes to groups that have too few replicas.
-    pub(crate) fn fill(&mut self, members: &BTreeMap<u64, Member>) {
+    pub(crate) fn fill(&mut self, members: &BTreeMap<MemberId, Member>) {
         let lacking: Vec<GroupId> = self
             .placed
             .iter()
@@ -440,7 +441,7 @@ impl Groups {
     }
 
     /// The node with the fewest groups among the nodes that have no replica of `group`.
-    fn next_for(&self, group: GroupId, members: &BTreeMap<u64, Member>) -> Option<u128> {
+    fn next_for(&self, group: GroupId, members: &BTreeMap<MemberId, Member>) -> Option<u128> {
         let has = |placed: &Placed, member: &Member| placed.nodes.contains(&member.node);
         let load = |member: &Member| self.placed.values().filter(|placed| has(placed, member)).count();
         let placed = self.placed.get(&group)?;

@@ -249,9 +249,10 @@ mod tests {
 
     use super::*;
     use crate::entry::{Body, encode};
+    use crate::members::MemberId;
 
     fn proposals() -> Proposals {
-        Proposals::new(Proposer { member: 7, start: 1 })
+        Proposals::new(Proposer { member: MemberId(7), start: 1 })
     }
 
     fn numbers(proposals: &mut Proposals, after: u64) -> Vec<u64> {

@@ -24,7 +24,8 @@ use crate::encoded_body::EncodedBody;
 use crate::engine::{Driver, Input, Links};
 use crate::entry::{Body, SCHEMA_PIPELINE};
 use crate::error::GroupError;
-use crate::members::{self, MemberChange, Status};
+use crate::log_position::LogPosition;
+use crate::members::{self, MemberChange, MemberId, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
 use crate::quarantine::{KnownDamage, damage_after_failure, first_damage};
 use crate::shared::Shared;
@@ -114,7 +115,7 @@ impl Shared {
 impl RaftReplica {
     /// Handles a frame from another member. An invalid frame is dropped as if it were lost, and so are all frames
     /// while the disk has stalled.
-    pub fn receive(&self, from: u64, frame: &[u8]) {
+    pub fn receive(&self, from: MemberId, frame: &[u8]) {
         if self.shared.stall.admit().is_err() {
             return;
         }
@@ -132,7 +133,7 @@ impl RaftReplica {
     ///
     /// # Errors
     /// The reason for rejecting the part, to be returned to the sender.
-    pub fn receive_part(&self, from: u64, part: &[u8]) -> Result<(), GroupError> {
+    pub fn receive_part(&self, from: MemberId, part: &[u8]) -> Result<(), GroupError> {
         let arrived =
             self.arrivals.upgrade().ok_or(GroupError::Store(StoreError::Closed))?.lock().take(from, part)?;
         if let Some(arrived) = arrived {
@@ -142,31 +143,31 @@ impl RaftReplica {
     }
 
     /// Reports that messages to `member` may have been lost.
-    pub fn lost(&self, member: u64) {
+    pub fn lost(&self, member: MemberId) {
         self.send_input(Input::Lost(member));
     }
 
     /// Reports that the connection to a member's node has closed or has been silent for `silence`. Must be
     /// called for every closed connection, because a sleeping member relies on it.
-    pub fn parted(&self, member: u64, silence: Duration) {
+    pub fn parted(&self, member: MemberId, silence: Duration) {
         let silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
         self.send_input(Input::Disconnected(member, silent_ms));
     }
 
     /// Requests a leadership transfer to member `to`.
-    pub fn hand_over(&self, to: u64) {
+    pub fn hand_over(&self, to: MemberId) {
         self.send_input(Input::HandOver(to));
     }
 
     /// Proposes adding a node, if this member is the leader. The group assigns the member ID, or the registry
     /// does for a RAM group. Watch the [status](Self::status) for the result and retry if necessary. The new
     /// member replaces member `replaces`, if given.
-    pub fn add_member(&self, member: members::Member, replaces: Option<u64>) {
+    pub fn add_member(&self, member: members::Member, replaces: Option<MemberId>) {
         self.send_input(Input::Change(MemberChange::Add { member, replaces }));
     }
 
     /// Proposes removing a member, if this member is the leader. See [`Self::add_member`].
-    pub fn remove_member(&self, number: u64) {
+    pub fn remove_member(&self, number: MemberId) {
         self.send_input(Input::Change(MemberChange::Remove(number)));
     }
 
@@ -191,7 +192,7 @@ impl RaftReplica {
     ///
     /// # Errors
     /// `NoQuorum`, also if another member has joined; `OutcomeUnknown`, `Closed`.
-    pub async fn raise_level(&self, level: FormatLevel, last_member: u64) -> Result<(), StoreError> {
+    pub async fn raise_level(&self, level: FormatLevel, last_member: MemberId) -> Result<(), StoreError> {
         self.propose_and_wait(&Body::RaiseLevel { level, last_member }).await
     }
 
@@ -234,14 +235,14 @@ impl RaftReplica {
 
     /// Continues the group with this fenced replica as its only voter. All other members with IDs up to
     /// `last_member` must be fenced or gone.
-    pub fn start_generation(&self, own: members::Member, last_member: u64) {
+    pub fn start_generation(&self, own: members::Member, last_member: MemberId) {
         self.send_input(Input::StartGeneration(own, last_member));
     }
 
     /// Term and index of this member's last log entry. Among survivors, the highest has the most complete
     /// log.
     #[must_use]
-    pub fn last_entry(&self) -> (u64, u64) {
+    pub fn last_entry(&self) -> LogPosition {
         *self.shared.last.lock()
     }
 
@@ -249,7 +250,7 @@ impl RaftReplica {
     /// not even the group number, so it cannot [recover](Self::recover) the group.
     #[must_use]
     pub fn awaits_first_snapshot(&self) -> bool {
-        self.last_entry().1 == 0 && !self.shared.has_accepted_snapshot.load(Ordering::SeqCst)
+        self.last_entry().index == 0 && !self.shared.has_accepted_snapshot.load(Ordering::SeqCst)
     }
 
     /// The cause, if this replica is running but lacks disk space for its log or for a received snapshot.
@@ -307,8 +308,8 @@ impl RaftReplica {
 
     /// The group's leader, as seen by this replica.
     #[must_use]
-    pub fn leader(&self) -> Option<u64> {
-        Some(self.shared.leader()).filter(|leader| *leader > 0)
+    pub fn leader(&self) -> Option<MemberId> {
+        Some(self.shared.leader()).filter(|leader| *leader != MemberId::NONE)
     }
 
     /// `Some` if this replica has closed, with the cause if it failed.

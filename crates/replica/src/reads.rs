@@ -25,7 +25,7 @@ struct ReadIndexRequest {
 /// Identifies one attempt of a request. Raft must never see a context twice: the heartbeat replies to its first use
 /// would confirm later requests.
 fn context(proposer: Proposer, number: u64, asked_ms: u64) -> Vec<u8> {
-    [proposer.member, proposer.start, number, asked_ms].map(u64::to_le_bytes).concat()
+    [proposer.member.0, proposer.start, number, asked_ms].map(u64::to_le_bytes).concat()
 }
 
 pub(crate) fn fail_readers(readers: Vec<Reader>, cause: &str) {
@@ -77,7 +77,7 @@ impl Reads {
     pub(crate) fn answered(&mut self, context: &[u8], index: u64) -> Option<u64> {
         let parts: [[u8; 8]; 4] = context.as_chunks().0.try_into().ok()?;
         let [member, start, number, asked_ms] = parts.map(u64::from_le_bytes);
-        if (member, start) != (self.proposer.member, self.proposer.start) {
+        if (member, start) != (self.proposer.member.0, self.proposer.start) {
             return None;
         }
         let place = self
@@ -127,10 +127,11 @@ impl Reads {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::members::MemberId;
 
     #[test]
     fn a_read_proceeds_once_its_read_index_is_applied() {
-        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let mut reads = Reads::new(Proposer { member: MemberId(1), start: 4 });
         let (sender, mut reader) = oneshot::channel();
         reads.ask(vec![sender], 100);
         assert!(reads.retry_overdue(200).is_empty());
@@ -144,10 +145,10 @@ mod tests {
 
     #[test]
     fn a_reply_that_arrives_after_a_retry_counts_from_the_time_of_its_own_attempt() {
-        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let mut reads = Reads::new(Proposer { member: MemberId(1), start: 4 });
         let (sender, mut reader) = oneshot::channel();
         let (first, again) = (reads.ask(vec![sender], 100), reads.retry_overdue(250));
-        let of_earlier_run = Reads::new(Proposer { member: 1, start: 3 }).ask(Vec::new(), 100);
+        let of_earlier_run = Reads::new(Proposer { member: MemberId(1), start: 3 }).ask(Vec::new(), 100);
         let replies = [&of_earlier_run, &first, &again[0]].map(|context| reads.answered(context, 7));
         assert_eq!(replies, [None, Some(100), None]);
         reads.applied(7);
@@ -156,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_read_index_of_a_lost_leader_releases_no_reader() {
-        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let mut reads = Reads::new(Proposer { member: MemberId(1), start: 4 });
         let (sender, mut reader) = oneshot::channel();
         let question = reads.ask(vec![sender], 100);
         reads.answered(&question, 12);
@@ -167,7 +168,7 @@ mod tests {
 
     #[test]
     fn pending_reads_time_out() {
-        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let mut reads = Reads::new(Proposer { member: MemberId(1), start: 4 });
         let (sender, mut reader) = oneshot::channel();
         reads.ask(vec![sender], 100);
         reads.retry_overdue(5_000);

@@ -26,6 +26,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::log_position::LogPosition;
+use crate::members::MemberId;
+
 /// A registered replica's phase in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaPhase {
@@ -34,7 +37,7 @@ pub enum ReplicaPhase {
     /// It must stop and report its log position.
     Fencing,
     /// It has stopped, with the term and index of its last entry.
-    Fenced((u64, u64)),
+    Fenced(LogPosition),
 }
 
 /// The registration of one replica, which may or may not be running.
@@ -50,15 +53,15 @@ pub struct Registration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRegistry {
     /// The replicas by member ID, at most one per node.
-    pub replicas: BTreeMap<u64, Registration>,
+    pub replicas: BTreeMap<MemberId, Registration>,
     /// Increases with each recovery and each empty start.
     pub generation: u64,
     /// The member that starts the current generation; `None` until a recovery has chosen it.
-    pub first: Option<u64>,
+    pub first: Option<MemberId>,
     /// The highest member ID of earlier generations.
-    pub fenced_up_to: u64,
+    pub fenced_up_to: MemberId,
     /// The highest member ID that was allocated.
-    pub last_member: u64,
+    pub last_member: MemberId,
 }
 
 /// A change of a [`ReplicaRegistry`]. It is part of the log format: append new variants at the end.
@@ -71,23 +74,23 @@ pub enum RegistryChange {
         /// The generation that the proposer has seen.
         generation: u64,
         /// The replica's member ID.
-        member: u64,
+        member: MemberId,
     },
     /// Like `Fence`, but also releases the excluded members. Occurs only in logs of earlier versions.
     FenceAndRelease {
         /// As for `Fence`.
         generation: u64,
         /// As for `Fence`.
-        last_member: u64,
+        last_member: MemberId,
     },
     /// Records the log position of a replica that has stopped.
     Report {
         /// The generation that the proposer has seen.
         generation: u64,
         /// The replica's member ID.
-        member: u64,
+        member: MemberId,
         /// Term and index of its last entry.
-        last_entry: (u64, u64),
+        last_entry: LogPosition,
     },
     /// Starts a recovery. Excluded members take part in it: an exclusion may be committed after the voters have
     /// reconnected, so it does not prove that another replica has the member's writes.
@@ -96,25 +99,25 @@ pub enum RegistryChange {
         generation: u64,
         /// The highest member ID known to the proposer's replica. It exceeds the registry's `last_member`
         /// only if a forced recovery of the main group lost entries.
-        last_member: u64,
+        last_member: MemberId,
     },
 }
 
 impl ReplicaRegistry {
     /// The member ID of the replica on a node.
     #[must_use]
-    pub fn member_on(&self, node: u128) -> Option<u64> {
+    pub fn member_on(&self, node: u128) -> Option<MemberId> {
         self.replicas.iter().find(|(_, replica)| replica.node == node).map(|(member, _)| *member)
     }
 
     /// The phase of a replica; `None` if it is not registered.
     #[must_use]
-    pub fn phase(&self, member: u64) -> Option<ReplicaPhase> {
+    pub fn phase(&self, member: MemberId) -> Option<ReplicaPhase> {
         self.replicas.get(&member).map(|replica| replica.phase)
     }
 
     /// The member IDs and nodes of the current generation, in the order of their IDs.
-    pub fn active(&self) -> impl Iterator<Item = (u64, u128)> {
+    pub fn active(&self) -> impl Iterator<Item = (MemberId, u128)> {
         let active = self.replicas.iter().filter(|(_, replica)| replica.phase == ReplicaPhase::Active);
         active.map(|(member, replica)| (*member, replica.node))
     }
@@ -122,7 +125,7 @@ impl ReplicaRegistry {
     /// Whether a member was released or fenced. Returns `false` for an ID that this copy of the registry has
     /// not seen yet.
     #[must_use]
-    pub fn is_retired(&self, member: u64) -> bool {
+    pub fn is_retired(&self, member: MemberId) -> bool {
         member <= self.last_member && self.phase(member) != Some(ReplicaPhase::Active)
     }
 
@@ -141,9 +144,9 @@ impl ReplicaRegistry {
             {
                 if self.replicas.is_empty() {
                     self.begin_generation();
-                    self.first = Some(self.last_member + 1);
+                    self.first = Some(self.last_member.next());
                 }
-                self.last_member += 1;
+                self.last_member = self.last_member.next();
                 debug_assert!(!self.replicas.contains_key(&self.last_member), "a member ID is used once");
                 self.replicas.insert(self.last_member, Registration { node, phase: ReplicaPhase::Active });
             }
@@ -184,7 +187,7 @@ impl ReplicaRegistry {
 
     /// Starts the next generation of a disk group, or returns `false` if the request is outdated. The survivor
     /// stays registered until it has acted, which keeps other survivors from starting a generation.
-    pub(crate) fn start_disc_generation(&mut self, generation: u64, member: u64, node: u128) -> bool {
+    pub(crate) fn start_disc_generation(&mut self, generation: u64, member: MemberId, node: u128) -> bool {
         if generation != self.generation || !self.replicas.is_empty() {
             return false;
         }
@@ -243,10 +246,14 @@ mod tests {
     fn a_restarted_node_never_gets_its_old_member_id() {
         let mut registry = three_replicas();
         assert!(!registry.apply(Register(30), &NODES), "its earlier replica is still registered");
-        assert!(registry.apply(Release { generation: 1, member: 3 }, &NODES));
+        assert!(registry.apply(Release { generation: 1, member: MemberId(3) }, &NODES));
         assert!(registry.apply(Register(30), &NODES));
-        assert_eq!(registry.member_on(30), Some(4));
-        assert!(registry.is_retired(3) && !registry.is_retired(4) && !registry.is_retired(5));
+        assert_eq!(registry.member_on(30), Some(MemberId(4)));
+        assert!(
+            registry.is_retired(MemberId(3))
+                && !registry.is_retired(MemberId(4))
+                && !registry.is_retired(MemberId(5))
+        );
     }
 
     #[test]
@@ -254,44 +261,59 @@ mod tests {
         let mut registry = three_replicas();
         // Node 30 is no longer wanted, but its group has not removed it.
         let wanted = [10, 20];
-        assert!(registry.apply(Fence { generation: 1, last_member: 3 }, &wanted));
-        assert!(registry.apply(Report { generation: 2, member: 1, last_entry: (6, 90) }, &wanted));
-        assert!(registry.apply(Release { generation: 2, member: 2 }, &wanted));
+        assert!(registry.apply(Fence { generation: 1, last_member: MemberId(3) }, &wanted));
+        assert!(registry.apply(
+            Report { generation: 2, member: MemberId(1), last_entry: LogPosition { term: 6, index: 90 } },
+            &wanted
+        ));
+        assert!(registry.apply(Release { generation: 2, member: MemberId(2) }, &wanted));
         assert!(
             !registry.apply(Register(20), &wanted)
-                && !registry.apply(Fence { generation: 2, last_member: 3 }, &wanted)
+                && !registry.apply(Fence { generation: 2, last_member: MemberId(3) }, &wanted)
         );
         assert_eq!(registry.first, None);
-        assert!(registry.apply(Report { generation: 2, member: 3, last_entry: (7, 80) }, &wanted));
-        assert_eq!((registry.first, registry.active().collect::<Vec<_>>()), (Some(3), vec![(3, 30)]));
+        assert!(registry.apply(
+            Report { generation: 2, member: MemberId(3), last_entry: LogPosition { term: 7, index: 80 } },
+            &wanted
+        ));
+        assert_eq!(
+            (registry.first, registry.active().collect::<Vec<_>>()),
+            (Some(MemberId(3)), vec![(MemberId(3), 30)])
+        );
 
         let chosen = registry.clone();
-        let late_report = Report { generation: 2, member: 1, last_entry: (9, 99) };
-        for late in
-            [Fence { generation: 1, last_member: 3 }, Release { generation: 1, member: 3 }, late_report]
-        {
+        let late_report =
+            Report { generation: 2, member: MemberId(1), last_entry: LogPosition { term: 9, index: 99 } };
+        for late in [
+            Fence { generation: 1, last_member: MemberId(3) },
+            Release { generation: 1, member: MemberId(3) },
+            late_report,
+        ] {
             assert!(!registry.apply(late, &wanted), "{late:?}");
         }
         assert_eq!(registry, chosen);
 
         // The survivor stops before it has removed member 1.
-        assert!(registry.apply(Release { generation: 2, member: 3 }, &wanted));
-        assert!(registry.apply(Fence { generation: 2, last_member: 3 }, &wanted));
-        assert_eq!(registry.first, Some(1));
+        assert!(registry.apply(Release { generation: 2, member: MemberId(3) }, &wanted));
+        assert!(registry.apply(Fence { generation: 2, last_member: MemberId(3) }, &wanted));
+        assert_eq!(registry.first, Some(MemberId(1)));
     }
 
     #[test]
     fn a_group_starts_empty_only_when_no_replica_is_registered() {
         let mut registry = three_replicas();
         for member in [1, 2] {
-            registry.apply(Release { generation: 1, member }, &NODES);
+            registry.apply(Release { generation: 1, member: MemberId(member) }, &NODES);
         }
         registry.apply(Register(10), &NODES);
-        assert_eq!(registry.first, Some(1), "member 3 may still have the rows");
-        registry.apply(Fence { generation: 1, last_member: 3 }, &NODES);
-        registry.apply(Release { generation: 2, member: 4 }, &NODES);
+        assert_eq!(registry.first, Some(MemberId(1)), "member 3 may still have the rows");
+        registry.apply(Fence { generation: 1, last_member: MemberId(3) }, &NODES);
+        registry.apply(Release { generation: 2, member: MemberId(4) }, &NODES);
         registry.forget_node(30, &NODES);
         registry.apply(Register(20), &NODES);
-        assert_eq!((registry.first, registry.member_on(20), registry.generation), (Some(5), Some(5), 3));
+        assert_eq!(
+            (registry.first, registry.member_on(20), registry.generation),
+            (Some(MemberId(5)), Some(MemberId(5)), 3)
+        );
     }
 }

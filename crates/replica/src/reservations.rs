@@ -17,7 +17,7 @@ use mnemon_store::{
 use crate::acknowledgements::copied;
 use crate::engine::Input;
 use crate::entry::Body;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 use crate::shared::Shared;
@@ -113,7 +113,7 @@ impl Group for RaftReplica {
                     None => return Err(StoreError::NoTable(table)),
                 };
                 let members = status.borrow().members.clone();
-                let name = |number: u64| {
+                let name = |number: MemberId| {
                     let member = members.iter().find(|member| member.number == number);
                     member.map_or_else(String::new, |member| member.name.clone())
                 };
@@ -122,7 +122,7 @@ impl Group for RaftReplica {
                 if let Some((number, occupied)) = occupied {
                     return Err(StoreError::Occupied { node: name(number), occupied });
                 }
-                let missing: Vec<u64> = members
+                let missing: Vec<MemberId> = members
                     .iter()
                     .map(|member| member.number)
                     .filter(|number| *number != own && !answers.contains_key(number))

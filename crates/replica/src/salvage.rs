@@ -22,7 +22,7 @@ use crate::directory::SnapshotMeta;
 use crate::entry::{DecodedEntry, decode};
 use crate::error::GroupError;
 use crate::journal::{LogRecord, STREAM};
-use crate::members::{Member, MemberChange};
+use crate::members::{Member, MemberChange, MemberId};
 use crate::quarantine::Estimates;
 use crate::shared::Shared;
 use crate::state_machine::StateMachine;
@@ -194,10 +194,10 @@ fn apply(
 fn make_only_member(
     machine: &mut StateMachine,
     shared: &Shared,
-    old: u64,
+    old: MemberId,
     is_log_cut: bool,
-) -> Result<u64, GroupError> {
-    let number = machine.last_member + if is_log_cut { SKIPPED_MEMBER_IDS } else { 1 };
+) -> Result<MemberId, GroupError> {
+    let number = MemberId(machine.last_member.0 + if is_log_cut { SKIPPED_MEMBER_IDS } else { 1 });
     let member = Member { number, ..machine.members.get(&old).ok_or(GroupError::NotMember)?.clone() };
     let to = shared.effects(None);
     machine.spare_reserved_rows();

@@ -16,8 +16,9 @@ use crate::default_copies::DefaultCopies;
 use crate::engine::Refusal;
 use crate::entry::Proposer;
 use crate::lease::Lease;
+use crate::log_position::LogPosition;
 use crate::losses::Losses;
-use crate::members::Status;
+use crate::members::{MemberId, Status};
 use crate::names::Names;
 use crate::placement::Placed;
 use crate::proposals::Proposals;
@@ -43,8 +44,8 @@ pub(crate) struct Shared {
     pub(crate) refusal: Mutex<Option<Refusal>>,
     /// The error that keeps this member, in any role, from extending its log or installing a snapshot.
     pub(crate) allocation_failure: Mutex<Option<String>>,
-    /// Term and index of this member's last log entry.
-    pub(crate) last: Mutex<(u64, u64)>,
+    /// This member's last log entry.
+    pub(crate) last: Mutex<LogPosition>,
     /// Whether this member has accepted a snapshot since it started, even if that is not installed yet.
     pub(crate) has_accepted_snapshot: AtomicBool,
     pub(crate) statistics: Statistics,
@@ -87,7 +88,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(store: Store, member: u64) -> Self {
+    pub(crate) fn new(store: Store, member: MemberId) -> Self {
         let now_ms = store.monotonic_ms();
         Self {
             leaderless_since_ms: AtomicU64::new(now_ms),
@@ -142,15 +143,17 @@ impl Shared {
         self.lease.holds(self.applied(), || self.store.monotonic_ms())
     }
 
-    pub(crate) fn leader(&self) -> u64 {
-        self.leader.load(Ordering::Relaxed)
+    pub(crate) fn leader(&self) -> MemberId {
+        MemberId(self.leader.load(Ordering::Relaxed))
     }
 
     pub(crate) fn publish_status(&self, status: Status) {
         if status.level >= mnemon_control::FormatLevel::SAFE_DEFAULTS {
             self.store.limits().allow_pieces(true);
         }
-        if self.leader.swap(status.leader.unwrap_or(0), Ordering::Relaxed) > 0 && status.leader.is_none() {
+        if self.leader.swap(status.leader.map_or(0, |leader| leader.0), Ordering::Relaxed) > 0
+            && status.leader.is_none()
+        {
             self.leaderless_since_ms.store(self.store.monotonic_ms(), Ordering::Relaxed);
         }
         self.status.send_if_modified(|known| {

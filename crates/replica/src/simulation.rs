@@ -34,6 +34,7 @@ use self::arbiter::Arbiter;
 use self::node::{Frames, Node, Present, Running, member};
 use crate::engine::Engine;
 use crate::entry::{Body, encode};
+use crate::members::MemberId;
 use crate::proposals::Answer;
 
 const ELECTION_TICKS: usize = 10;
@@ -54,10 +55,10 @@ struct Storm {
     clock: Arc<ManualClock>,
     /// The key of each commit, with the receiver for its result.
     asked: Vec<(String, Awaited<Answer>)>,
-    leaders: BTreeMap<u64, u64>,
+    leaders: BTreeMap<u64, MemberId>,
     identities: u64,
     /// The member that is partitioned from the others, or 0 for none.
-    cut_off: u64,
+    cut_off: MemberId,
     /// Writes per thousand steps. Some groups are nearly idle.
     writes: u64,
     /// How often a member was observed holding a lease.
@@ -81,7 +82,7 @@ impl Storm {
             asked: Vec::new(),
             leaders: BTreeMap::new(),
             identities: founders + 1,
-            cut_off: 0,
+            cut_off: MemberId::NONE,
             writes: 0,
             leases: 0,
             arbiter: Arbiter::default(),
@@ -118,13 +119,13 @@ impl Storm {
     }
 
     fn start(&mut self, at: usize) {
-        if self.nodes[at].number == 0 {
+        if self.nodes[at].number == MemberId::NONE {
             let node = member(self.nodes[at].identity).node;
             let members = self.engines().flat_map(|engine| engine.machine.members.values());
             let number = members.filter(|member| member.node == node).map(|member| member.number).next();
-            self.nodes[at].number = number.unwrap_or(0);
+            self.nodes[at].number = number.unwrap_or(MemberId::NONE);
         }
-        if self.nodes[at].running.is_none() && self.nodes[at].number > 0 {
+        if self.nodes[at].running.is_none() && self.nodes[at].number != MemberId::NONE {
             let (frames, present, clock) = (self.frames.clone(), self.present.clone(), self.clock.clone());
             self.nodes[at].start(&frames, &present, &clock);
         }
@@ -137,7 +138,7 @@ impl Storm {
     /// Wipes a removed member once a quorum has confirmed its removal, so that it can rejoin as a new one.
     fn wipe_if_removed(&mut self, at: usize) {
         let number = self.nodes[at].number;
-        if number == 0 {
+        if number == MemberId::NONE {
             return;
         }
         match self.nodes[at].removal_confirmed.as_mut().map(Awaited::try_recv) {
@@ -180,7 +181,7 @@ impl Storm {
         self.hand_over_frame(frame);
     }
 
-    fn hand_over_frame(&mut self, (from, to, frame): (u64, u64, Vec<u8>)) {
+    fn hand_over_frame(&mut self, (from, to, frame): (MemberId, MemberId, Vec<u8>)) {
         if let Some(raft_replica) = self.present.lock().get(&to) {
             raft_replica.receive(from, &frame);
         }
@@ -238,9 +239,13 @@ impl Storm {
             881..970 if choice < 881 + self.writes => self.ask(at),
             881..970 => {}
             970..975 => self.wipe_if_removed(at),
-            975..980 => self.cut_off = if self.cut_off == 0 { self.nodes[at].number } else { 0 },
+            975..980 => {
+                self.cut_off =
+                    if self.cut_off == MemberId::NONE { self.nodes[at].number } else { MemberId::NONE }
+            }
             980..986 => {
-                let newcomer = self.nodes.iter().find(|node| node.number == 0).map(|node| node.identity);
+                let newcomer =
+                    self.nodes.iter().find(|node| node.number == MemberId::NONE).map(|node| node.identity);
                 let other = self.any();
                 let leads = |running: &&Running| running.engine.member.is_leader();
                 let leader = self.nodes.iter().filter_map(|node| node.running.as_ref()).find(leads);
@@ -284,7 +289,7 @@ impl Storm {
             let Some(running) = &mut node.running else { continue };
             running.work();
             let engine = &mut running.engine;
-            let (term, leads) = (engine.member.leader().0, engine.member.is_leader());
+            let (term, leads) = (engine.member.term(), engine.member.is_leader());
             if node.part != (term, leads) {
                 node.part = (term, leads);
                 let more = usize::try_from(self.random.below(ELECTION_TICKS as u64)).unwrap();
@@ -313,7 +318,7 @@ impl Storm {
 
     /// Runs without faults until no request is pending.
     fn calm(&mut self) {
-        self.cut_off = 0;
+        self.cut_off = MemberId::NONE;
         for _ in 0..CALM_ROUNDS {
             self.start_all();
             self.round();
@@ -324,11 +329,11 @@ impl Storm {
         let state = |node: &Node| {
             let running = node.running.as_ref()?;
             let engine = &running.engine;
-            let members: Vec<u64> = engine.machine.members.keys().copied().collect();
+            let members: Vec<MemberId> = engine.machine.members.keys().copied().collect();
             Some((
                 node.number,
                 running.raft_replica.applied(),
-                engine.member.leader(),
+                (engine.member.term(), engine.member.leader()),
                 members,
                 engine.member.voters().clone(),
             ))
@@ -466,7 +471,7 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
         changes += storm.leaders.len() - 1;
         leases += storm.leases;
         last_member = last_member.max(storm.engines().map(|engine| engine.machine.last_member).max());
-        let has_rejoined = last_member > Some(4);
+        let has_rejoined = last_member > Some(MemberId(4));
         if number + 1 >= cases && leases > 1_000 && acknowledged > 100 && changes > 10 && has_rejoined {
             return;
         }

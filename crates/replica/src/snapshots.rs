@@ -14,6 +14,7 @@ use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::engine::Links;
 use crate::error::TransferError;
 use crate::log_memory::ReadPermit;
+use crate::members::MemberId;
 use crate::retention::LogRead;
 use crate::spill::{Chunk, SpillWrite};
 use crate::staging::Staging;
@@ -35,7 +36,7 @@ pub(crate) enum Job {
 /// The result of a job.
 pub(crate) enum Done {
     Written(Result<Box<UnpublishedSnapshot>, StoreError>),
-    Sent { to: u64, transfer: u64, result: Result<(), TransferError> },
+    Sent { to: MemberId, transfer: u64, result: Result<(), TransferError> },
     Read(Result<Vec<Entry>, String>),
     Spilled(io::Result<Vec<Chunk>>),
     Compacted,
@@ -66,7 +67,8 @@ impl Job {
                 Done::Compacted
             }
             Self::Send(sending, offer) => {
-                let (to, transfer, node) = (sending.message.to, sending.transfer, sending.node.clone());
+                let (to, transfer, node) =
+                    (MemberId(sending.message.to), sending.transfer, sending.node.clone());
                 let accepted = offer.map_or(Ok(()), |offer| links.offer_snapshot(to, offer));
                 let sent = accepted.and_then(|()| sending.run(links, store.limits()));
                 if let Err(cause) = &sent {

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use crate::default_copies::DefaultCopies;
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
 use crate::losses::Losses;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::names::{Claims, Names};
 use crate::placement::{GroupChange, Groups};
 use crate::proposals::{Answer, Proposals};
@@ -43,7 +43,7 @@ pub(crate) struct StateMachine {
     pub(crate) time_ms: u64,
     /// For each member that has made proposals: its latest start number (which increases with each restart)
     /// and its last applied proposal number.
-    applied: BTreeMap<u64, (u64, u64)>,
+    applied: BTreeMap<MemberId, (u64, u64)>,
     /// For each table whose schema was transformed, the index of the entry that allowed ordinary writes
     /// again.
     reshaped_at: BTreeMap<TableId, u64>,
@@ -52,9 +52,9 @@ pub(crate) struct StateMachine {
     pub(crate) names: BTreeMap<String, TableId>,
     pub(crate) reserved: BTreeMap<TableId, Reservation>,
     tables_made: u32,
-    pub(crate) members: BTreeMap<u64, Member>,
+    pub(crate) members: BTreeMap<MemberId, Member>,
     /// The highest member ID ever assigned.
-    pub(crate) last_member: u64,
+    pub(crate) last_member: MemberId,
     /// The index of the last membership change.
     pub(crate) changed_at: u64,
     /// The log index up to which the voters know all changes of the voters.
@@ -69,7 +69,7 @@ pub(crate) struct StateMachine {
     pub(crate) claims: Claims,
     /// The members' zones. Serde skips this field, because snapshots append it at the end of their metadata.
     #[serde(skip)]
-    pub(crate) zones: BTreeMap<u64, String>,
+    pub(crate) zones: BTreeMap<MemberId, String>,
     /// The fences and creation indexes of tables. Snapshots store them after the zones.
     #[serde(skip)]
     pub(crate) guards: Guards,
@@ -110,7 +110,7 @@ pub(crate) struct Reservation {
     by: Proposer,
     /// Each other member's reply to the reservation, by member ID: `Some` if the member already has local
     /// data under this table name, and `None` if the name is free there.
-    pub(crate) answers: BTreeMap<u64, Option<Occupied>>,
+    pub(crate) answers: BTreeMap<MemberId, Option<Occupied>>,
 }
 
 /// The store, proposals and watchers that applying an entry updates.
@@ -141,7 +141,7 @@ impl Effects<'_> {
 impl StateMachine {
     /// The initial state, with only the group number and the members.
     pub(crate) fn with_members(group: GroupId, members: &[Member]) -> Self {
-        let last_member = members.iter().map(|member| member.number).max().unwrap_or(0);
+        let last_member = members.iter().map(|member| member.number).max().unwrap_or(MemberId::NONE);
         let members = members.iter().map(|member| (member.number, member.clone())).collect();
         Self { members, last_member, group, ..Self::default() }
     }
@@ -244,7 +244,7 @@ impl StateMachine {
         Ok(changes_status)
     }
 
-    fn was_removed(&self, member: u64) -> bool {
+    fn was_removed(&self, member: MemberId) -> bool {
         member <= self.last_member && !self.members.contains_key(&member)
     }
 
@@ -350,7 +350,7 @@ impl StateMachine {
     }
 
     /// Runs a change of the groups' placement, and tracks their sources if the format level allows it.
-    fn update_groups<T>(&mut self, change: impl FnOnce(&mut Groups, &BTreeMap<u64, Member>) -> T) -> T {
+    fn update_groups<T>(&mut self, change: impl FnOnce(&mut Groups, &BTreeMap<MemberId, Member>) -> T) -> T {
         let changed = if self.level < FormatLevel::GROUP_SOURCES {
             change(&mut self.groups, &self.members)
         } else {
@@ -396,7 +396,7 @@ impl StateMachine {
                 let version = to.store.copy(*table)?.schema_version() + 1;
                 to.store.change_schema(&SchemaChange::Version { table: *table, version, sealed: false })?;
                 self.reserved.remove(table);
-                if self.group == GroupId(0) {
+                if self.group == GroupId::MAIN {
                     self.guards.inherit_origin(*replaces, *table);
                 }
                 self.guards.forget(*replaces);

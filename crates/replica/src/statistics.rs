@@ -10,7 +10,9 @@ use mnemon_platform::waits::{Wait, report_sync_time};
 use parking_lot::Mutex;
 
 use crate::RaftReplica;
+use crate::log_position::LogPosition;
 use crate::member::Member;
+use crate::members::MemberId;
 use crate::shared::Shared;
 
 /// How far a follower is behind its leader.
@@ -45,7 +47,7 @@ pub(crate) struct Statistics {
     pub(crate) log: OnceLock<Arc<Counters>>,
     /// On the leader, the number of entries by which the slowest active member lags.
     ahead: AtomicU64,
-    followers: Mutex<BTreeMap<u64, FollowerLag>>,
+    followers: Mutex<BTreeMap<MemberId, FollowerLag>>,
     elections_won: AtomicU64,
     last_term_led: AtomicU64,
 }
@@ -53,7 +55,7 @@ pub(crate) struct Statistics {
 impl Shared {
     /// Updates the measurements. The engine calls this on each tick.
     pub(crate) fn measure(&self, member: &Member) {
-        let (statistics, (term, last)) = (&self.statistics, member.log().last_entry());
+        let (statistics, LogPosition { term, index: last }) = (&self.statistics, member.log().last_entry());
         statistics.ahead.store(member.max_follower_lag(), Relaxed);
         let mut followers = statistics.followers.lock();
         if !member.is_leader() {
@@ -75,7 +77,7 @@ impl RaftReplica {
     /// lag of the slowest reachable member.
     #[must_use]
     pub fn lag(&self) -> u64 {
-        let unapplied = self.last_entry().1.saturating_sub(self.applied());
+        let unapplied = self.last_entry().index.saturating_sub(self.applied());
         unapplied.max(self.shared.statistics.ahead.load(Relaxed))
     }
 
@@ -83,12 +85,12 @@ impl RaftReplica {
     /// so it also works while the disk is stalled.
     #[must_use]
     pub fn has_backlog(&self) -> bool {
-        self.last_entry().1 > self.applied() || self.shared.proposals.lock().oldest().is_some()
+        self.last_entry().index > self.applied() || self.shared.proposals.lock().oldest().is_some()
     }
 
     /// On the leader, the members that lack entries, by ID.
     #[must_use]
-    pub fn follower_lags(&self) -> BTreeMap<u64, FollowerLag> {
+    pub fn follower_lags(&self) -> BTreeMap<MemberId, FollowerLag> {
         self.shared.statistics.followers.lock().clone()
     }
 

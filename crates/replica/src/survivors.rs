@@ -10,22 +10,23 @@ use serde::{Deserialize, Serialize};
 use crate::directory::GroupDirectory;
 use crate::engine::Input;
 use crate::error::GroupError;
-use crate::members::Member;
+use crate::log_position::LogPosition;
+use crate::members::{Member, MemberId};
 use crate::raft_replica::{RaftReplica, ended};
 
 /// What a replica knows about its own log and configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
     /// The replica's member ID.
-    pub member: u64,
-    /// The term and index of the last entry that it knows to be committed.
-    pub(crate) committed: (u64, u64),
-    /// The term and index of the last entry of each term after `committed`.
-    pub(crate) tail: Vec<(u64, u64)>,
+    pub member: MemberId,
+    /// The last entry that it knows to be committed.
+    pub(crate) committed: LogPosition,
+    /// The last entry of each term after `committed`.
+    pub(crate) tail: Vec<LogPosition>,
     /// The voters, as of its applied entries.
-    pub voters: Vec<u64>,
+    pub voters: Vec<MemberId>,
     /// The highest member ID that it knows.
-    pub last_member: u64,
+    pub last_member: MemberId,
     /// Whether it sees a leader.
     pub has_leader: bool,
     /// Whether it is one of exactly two voters, with no membership change pending.
@@ -33,16 +34,16 @@ pub struct LogSummary {
 }
 
 impl LogSummary {
-    /// The term and index of the last entry.
+    /// The last entry.
     #[must_use]
-    pub fn last_entry(&self) -> (u64, u64) {
+    pub fn last_entry(&self) -> LogPosition {
         self.tail.last().copied().unwrap_or(self.committed)
     }
 
     /// Whether this log has an entry that another replica knows to be committed.
-    fn contains(&self, (term, index): (u64, u64)) -> bool {
-        let own = self.tail.iter().find(|(_, last)| *last >= index);
-        index <= self.committed.1 || own.is_some_and(|(own, _)| *own == term)
+    fn contains(&self, LogPosition { term, index }: LogPosition) -> bool {
+        let own = self.tail.iter().find(|last| last.index >= index);
+        index <= self.committed.index || own.is_some_and(|own| own.term == term)
     }
 
     /// Whether this log has every entry that `other` knows to be committed.
@@ -65,7 +66,7 @@ impl LogSummary {
     /// One of two voters has all acknowledged writes, unless it is `excluded`. It takes precedence over a longer
     /// log, because it may be about to continue alone.
     #[must_use]
-    pub fn most_advanced<'s>(survivors: &'s [Self], excluded: &BTreeSet<u64>) -> Option<&'s Self> {
+    pub fn most_advanced<'s>(survivors: &'s [Self], excluded: &BTreeSet<MemberId>) -> Option<&'s Self> {
         survivors.iter().max_by_key(|log| {
             (
                 log.is_one_of_two && !excluded.contains(&log.member),
@@ -83,9 +84,9 @@ pub struct Survivors {
     /// The only voter.
     pub voter: Member,
     /// The members that stay as learners. All others are removed.
-    pub learners: BTreeSet<u64>,
+    pub learners: BTreeSet<MemberId>,
     /// The highest member ID that any survivor knows. No ID up to this one is assigned again.
-    pub last_member: u64,
+    pub last_member: MemberId,
 }
 
 impl RaftReplica {
@@ -105,13 +106,23 @@ impl RaftReplica {
 mod tests {
     use super::*;
 
+    /// Positions are written as `(term, index)`.
     fn log(member: u64, committed: (u64, u64), tail: &[(u64, u64)]) -> LogSummary {
-        let (tail, voters) = (tail.to_vec(), vec![1, 2, 3, 4, 5]);
-        LogSummary { member, committed, tail, voters, ..LogSummary::default() }
+        let position = |&(term, index)| LogPosition { term, index };
+        LogSummary {
+            member: MemberId(member),
+            committed: position(&committed),
+            tail: tail.iter().map(position).collect(),
+            voters: (1..=5).map(MemberId).collect(),
+            ..LogSummary::default()
+        }
     }
 
     fn chosen(survivors: &[LogSummary], excluded: &[u64]) -> u64 {
-        LogSummary::most_advanced(survivors, &excluded.iter().copied().collect()).unwrap().member
+        LogSummary::most_advanced(survivors, &excluded.iter().copied().map(MemberId).collect())
+            .unwrap()
+            .member
+            .0
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::engine::Links;
 use crate::entry::{decode, encode};
 use crate::error::{GroupError, TransferError};
+use crate::members::MemberId;
 use crate::staging::Staging;
 use crate::wire::{Frame, decode_frame, encode_message};
 
@@ -85,7 +86,7 @@ impl SendSnapshotJob {
 
     pub(crate) fn run(self, links: &dyn Links, limits: &Limits) -> Result<(), TransferError> {
         let transfer = self.transfer;
-        let sender = PartSender { links, to: self.message.to, transfer, limits };
+        let sender = PartSender { links, to: MemberId(self.message.to), transfer, limits };
         sender.send(&Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&self.snapshot)) })?;
         for (of, checkpoint) in &self.tables {
             let (table, clock) = (u64::from(of.table().0), of.clock());
@@ -111,7 +112,7 @@ impl SendSnapshotJob {
 /// Sends the parts of one transfer.
 struct PartSender<'s> {
     links: &'s dyn Links,
-    to: u64,
+    to: MemberId,
     transfer: u64,
     limits: &'s Limits,
 }
@@ -176,7 +177,7 @@ pub(crate) struct ReceivedSnapshot {
 /// A snapshot that is being received.
 struct IncomingSnapshot {
     /// The sender and its transfer ID.
-    source: (u64, u64),
+    source: (MemberId, u64),
     snapshot: SnapshotMeta,
     checkpoints: Vec<CheckpointRef>,
     writer: Option<(u64, u64, CheckpointWriter)>,
@@ -201,7 +202,11 @@ impl SnapshotReceiver {
     /// # Errors
     /// `SnapshotSuperseded` if the part does not belong to the current transfer; `Store` if it is invalid;
     /// `Disc`. The sender then restarts the transfer.
-    pub(crate) fn take(&mut self, from: u64, part: &[u8]) -> Result<Option<ReceivedSnapshot>, GroupError> {
+    pub(crate) fn take(
+        &mut self,
+        from: MemberId,
+        part: &[u8],
+    ) -> Result<Option<ReceivedSnapshot>, GroupError> {
         match decode(part)? {
             Part::Begin { transfer, snapshot } => {
                 let snapshot = SnapshotMeta::read(&snapshot).map_err(|cause| match cause {
@@ -253,7 +258,7 @@ impl SnapshotReceiver {
     }
 
     /// Removes the current transfer from the receiver, so that an error discards it with its files.
-    fn take_current(&mut self, source: (u64, u64)) -> Result<IncomingSnapshot, GroupError> {
+    fn take_current(&mut self, source: (MemberId, u64)) -> Result<IncomingSnapshot, GroupError> {
         self.arriving.take_if(|arriving| arriving.source == source).ok_or(GroupError::SnapshotSuperseded)
     }
 }
@@ -316,14 +321,14 @@ mod tests {
             Self { disc, directory, receiver }
         }
 
-        fn begin(&mut self, (from, transfer): (u64, u64)) {
+        fn begin(&mut self, (from, transfer): (MemberId, u64)) {
             let meta = SnapshotMeta {
                 format: 1,
                 cluster: 1,
                 own: from,
                 index: 9,
                 term: 5,
-                voters: Voters::first(&[1, 2, 3]),
+                voters: Voters::first(&[MemberId(1), MemberId(2), MemberId(3)]),
                 hard: HardStateRecord::default(),
                 age: 0,
                 machine: StateMachine::default(),
@@ -334,20 +339,20 @@ mod tests {
             self.receiver.take(from, &encode(&part).unwrap()).unwrap();
         }
 
-        fn row(&mut self, (from, transfer): (u64, u64), row: &str) -> Result<(), GroupError> {
+        fn row(&mut self, (from, transfer): (MemberId, u64), row: &str) -> Result<(), GroupError> {
             let part = Part::Rows { transfer, table: 1, clock: 7, rows: vec![Bytes::new(row.as_bytes())] };
             self.receiver.take(from, &encode(&part).unwrap()).map(drop)
         }
 
-        fn end(&mut self, (from, transfer): (u64, u64)) -> UnpublishedSnapshot {
-            let mut message = Message { from, to: 1, ..Message::default() };
+        fn end(&mut self, (from, transfer): (MemberId, u64)) -> UnpublishedSnapshot {
+            let mut message = Message { from: from.0, to: 1, ..Message::default() };
             message.set_msg_type(MessageType::MsgHeartbeat);
             let message = encode_message(0, &message).unwrap();
             let part = Part::End { transfer, message: Cow::Borrowed(Bytes::new(&message)) };
             self.receiver.take(from, &encode(&part).unwrap()).unwrap().unwrap().snapshot
         }
 
-        fn receive(&mut self, source: (u64, u64), rows: &[&str]) -> UnpublishedSnapshot {
+        fn receive(&mut self, source: (MemberId, u64), rows: &[&str]) -> UnpublishedSnapshot {
             self.begin(source);
             for row in rows {
                 self.row(source, row).unwrap();
@@ -364,7 +369,7 @@ mod tests {
 
     #[test]
     fn parts_of_a_superseded_transfer_are_rejected() {
-        for (old, new) in [((2, 1), (3, 1)), ((2, 1), (2, 2))] {
+        for (old, new) in [((MemberId(2), 1), (MemberId(3), 1)), ((MemberId(2), 1), (MemberId(2), 2))] {
             let mut fixture = Fixture::new();
             fixture.begin(old);
             fixture.row(old, "a").unwrap();
@@ -380,12 +385,12 @@ mod tests {
     #[test]
     fn snapshots_with_the_same_file_names_do_not_affect_each_other() {
         let mut fixture = Fixture::new();
-        let first = fixture.receive((2, 1), &["a"]);
-        let second = fixture.receive((3, 1), &["a", "b"]);
+        let first = fixture.receive((MemberId(2), 1), &["a"]);
+        let second = fixture.receive((MemberId(3), 1), &["a", "b"]);
         first.publish(&mut fixture.directory, 1).unwrap();
         assert_eq!(fixture.published_rows(), ["a"]);
 
-        drop(fixture.receive((2, 2), &["a", "b", "c"]));
+        drop(fixture.receive((MemberId(2), 2), &["a", "b", "c"]));
         assert_eq!(fixture.published_rows(), ["a"]);
 
         fixture.directory.publish(1, Vec::new(), Vec::new()).unwrap();
@@ -397,8 +402,8 @@ mod tests {
     fn files_of_an_incomplete_transfer_are_deleted() {
         let mut fixture = Fixture::new();
         let before = fixture.disc.names();
-        fixture.begin((2, 1));
-        fixture.row((2, 1), "a").unwrap();
+        fixture.begin((MemberId(2), 1));
+        fixture.row((MemberId(2), 1), "a").unwrap();
         fixture.receiver.discard_up_to(8);
         assert_ne!(fixture.disc.names(), before);
 
@@ -414,12 +419,15 @@ mod tests {
     fn a_transfer_that_ends_within_a_row_is_discarded() {
         let mut fixture = Fixture::new();
         let before = fixture.disc.names();
-        fixture.begin((2, 1));
+        fixture.begin((MemberId(2), 1));
         let piece =
             Part::Piece { transfer: 1, table: 1, clock: 7, bytes: Bytes::new(b"half"), is_last: false };
-        fixture.receiver.take(2, &encode(&piece).unwrap()).unwrap();
+        fixture.receiver.take(MemberId(2), &encode(&piece).unwrap()).unwrap();
         let end = Part::End { transfer: 1, message: Cow::Borrowed(Bytes::new(&[])) };
-        assert!(matches!(fixture.receiver.take(2, &encode(&end).unwrap()), Err(GroupError::Disc(_))));
+        assert!(matches!(
+            fixture.receiver.take(MemberId(2), &encode(&end).unwrap()),
+            Err(GroupError::Disc(_))
+        ));
         assert_eq!(fixture.disc.names(), before);
     }
 

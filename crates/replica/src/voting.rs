@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::members::MemberChange;
+use crate::members::{MemberChange, MemberId};
 
 /// The number of voters in a group with fewer than [`LARGE_GROUP_VOTERS`] members.
 pub(crate) const SMALL_GROUP_VOTERS: usize = 3;
@@ -16,7 +16,7 @@ const LARGE_GROUP_VOTERS: usize = 5;
 /// A member's properties that affect voter selection.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate<'z> {
-    pub(crate) number: u64,
+    pub(crate) number: MemberId,
     /// Its failure zone.
     pub(crate) zone: &'z str,
     pub(crate) votes: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Candidate<'z> {
 }
 
 /// The next voter change for leader `own`, or `None` if none is needed or possible yet.
-pub(crate) fn next_change(members: &[Candidate<'_>], own: u64) -> Option<MemberChange> {
+pub(crate) fn next_change(members: &[Candidate<'_>], own: MemberId) -> Option<MemberChange> {
     let voters = || members.iter().filter(|member| member.votes);
     let mut of_zone: BTreeMap<&str, usize> = BTreeMap::new();
     voters().for_each(|voter| *of_zone.entry(voter.zone).or_default() += 1);
@@ -55,14 +55,14 @@ mod tests {
     use super::*;
 
     fn member(number: u64, zone: &str) -> Candidate<'_> {
-        Candidate { number, zone, votes: false, has_caught_up: true, is_silent: false }
+        Candidate { number: MemberId(number), zone, votes: false, has_caught_up: true, is_silent: false }
     }
 
     /// Applies all changes and returns the resulting voters.
     fn settle(members: &mut [Candidate<'_>]) -> Vec<u64> {
         for _ in 0..100 {
-            let Some(change) = next_change(members, 1) else {
-                return members.iter().filter(|member| member.votes).map(|member| member.number).collect();
+            let Some(change) = next_change(members, MemberId(1)) else {
+                return members.iter().filter(|member| member.votes).map(|member| member.number.0).collect();
             };
             let (number, votes) = match change {
                 MemberChange::Promote(number) => (number, true),

@@ -11,6 +11,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Message, MessageType
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{Proposal, Proposer, decode, encode};
+use crate::members::MemberId;
 
 /// An entry of the log.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,21 +68,21 @@ impl From<HardStateRecord> for HardState {
 /// The Raft configuration: voters and learners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Voters {
-    pub(crate) voters: Vec<u64>,
-    pub(crate) learners: Vec<u64>,
+    pub(crate) voters: Vec<MemberId>,
+    pub(crate) learners: Vec<MemberId>,
     /// The voters of the old configuration, during a joint configuration.
-    outgoing: Vec<u64>,
-    learners_next: Vec<u64>,
+    outgoing: Vec<MemberId>,
+    learners_next: Vec<MemberId>,
     auto_leave: bool,
 }
 
 impl Voters {
     /// The first members of a group.
-    pub(crate) fn first(members: &[u64]) -> Self {
+    pub(crate) fn first(members: &[MemberId]) -> Self {
         Self { voters: members.to_vec(), ..Self::default() }
     }
 
-    pub(crate) fn contains(&self, member: u64) -> bool {
+    pub(crate) fn contains(&self, member: MemberId) -> bool {
         [&self.voters, &self.learners, &self.outgoing, &self.learners_next]
             .iter()
             .any(|list| list.contains(&member))
@@ -97,7 +98,7 @@ impl From<&ConfState> for Voters {
     fn from(state: &ConfState) -> Self {
         // The library's lists are unordered. Sort them, so that equal configurations compare equal.
         let sorted = |list: &[u64]| {
-            let mut list = list.to_vec();
+            let mut list = Vec::from_iter(list.iter().copied().map(MemberId));
             list.sort_unstable();
             list
         };
@@ -113,11 +114,12 @@ impl From<&ConfState> for Voters {
 
 impl From<&Voters> for ConfState {
     fn from(voters: &Voters) -> Self {
+        let numbers = |list: &[MemberId]| list.iter().map(|member| member.0).collect();
         Self {
-            voters: voters.voters.clone(),
-            learners: voters.learners.clone(),
-            voters_outgoing: voters.outgoing.clone(),
-            learners_next: voters.learners_next.clone(),
+            voters: numbers(&voters.voters),
+            learners: numbers(&voters.learners),
+            voters_outgoing: numbers(&voters.outgoing),
+            learners_next: numbers(&voters.learners_next),
             auto_leave: voters.auto_leave,
             ..Self::default()
         }
@@ -259,7 +261,7 @@ enum Sent<'a> {
     /// Proposals for the leader. Other members drop them.
     Proposals(Cow<'a, [Proposal]>),
     /// The recipient, the sender's term, and a quiescence message.
-    Quiesce(u64, u64, Quiesce),
+    Quiesce(MemberId, u64, Quiesce),
     Inquiry(Inquiry),
     /// The leader lacks a proposal. The number is the inquiry's round.
     Resend(u64),
@@ -290,10 +292,10 @@ pub(crate) enum Quiesce {
 pub(crate) enum Frame {
     Raft { time_ms: u64, message: Box<Message> },
     Proposals(Vec<Proposal>),
-    Quiesce { from: u64, to: u64, term: u64, word: Quiesce },
+    Quiesce { from: MemberId, to: MemberId, term: u64, word: Quiesce },
     Inquiry(Inquiry),
     Resend(u64),
-    DiscFull(u64),
+    DiscFull(MemberId),
 }
 
 /// Encodes a message. Returns `None` for message types that members do not send.
@@ -305,7 +307,7 @@ pub(crate) fn encode_proposals(proposals: &[Proposal]) -> Result<Vec<u8>, StoreE
     encode(&Sent::Proposals(Cow::Borrowed(proposals)))
 }
 
-pub(crate) fn encode_quiesce(to: u64, term: u64, word: Quiesce) -> Result<Vec<u8>, StoreError> {
+pub(crate) fn encode_quiesce(to: MemberId, term: u64, word: Quiesce) -> Result<Vec<u8>, StoreError> {
     encode(&Sent::Quiesce(to, term, word))
 }
 
@@ -325,7 +327,7 @@ pub(crate) fn encode_disc_full() -> Result<Vec<u8>, StoreError> {
 ///
 /// # Errors
 /// `Encoding` if the frame is invalid.
-pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError> {
+pub(crate) fn decode_frame(from: MemberId, bytes: &[u8]) -> Result<Frame, StoreError> {
     match decode(bytes)? {
         Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals.into_owned())),
         Sent::Quiesce(to, term, word) => Ok(Frame::Quiesce { from, to, term, word }),
@@ -333,7 +335,7 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
         Sent::DiscFull => Ok(Frame::DiscFull(from)),
         Sent::Resend(round) => Ok(Frame::Resend(round)),
         Sent::Raft(time_ms, message) => {
-            let message = message.into_message().filter(|message| message.from == from);
+            let message = message.into_message().filter(|message| message.from == from.0);
             let message = message.ok_or_else(|| StoreError::Encoding("invalid Raft message".to_owned()))?;
             Ok(Frame::Raft { time_ms, message: Box::new(message) })
         }
@@ -363,16 +365,16 @@ mod tests {
             let mut message = Message { from: 2, to: 1, term: 9, index: 4, ..Message::default() };
             message.set_msg_type(message_type);
             if kind == Kind::Image {
-                message.set_snapshot(raft_snapshot(7, 3, &Voters::first(&[1, 2])));
+                message.set_snapshot(raft_snapshot(7, 3, &Voters::first(&[MemberId(1), MemberId(2)])));
             } else {
                 message.set_entries(vec![entry(5, EntryType::EntryNormal)].into());
             }
             let bytes = encode_message(12, &message).unwrap();
-            let Ok(Frame::Raft { time_ms, message: again }) = decode_frame(2, &bytes) else {
+            let Ok(Frame::Raft { time_ms, message: again }) = decode_frame(MemberId(2), &bytes) else {
                 panic!("{kind:?}")
             };
             assert_eq!((time_ms, &*again), (12, &message), "{kind:?}");
-            assert!(decode_frame(3, &bytes).is_err(), "a member speaks for itself");
+            assert!(decode_frame(MemberId(3), &bytes).is_err(), "a member speaks for itself");
         }
     }
 
@@ -384,7 +386,9 @@ mod tests {
         message.set_msg_type(MessageType::MsgAppend);
         message.set_entries(vec![sent].into());
         let bytes = encode_message(0, &message).unwrap();
-        let Ok(Frame::Raft { message: again, .. }) = decode_frame(2, &bytes) else { panic!("a message") };
+        let Ok(Frame::Raft { message: again, .. }) = decode_frame(MemberId(2), &bytes) else {
+            panic!("a message")
+        };
         assert_eq!(
             (&again.entries[0].data[..], &again.entries[0].context[..]),
             (&b""[..], &b"our words"[..])
@@ -399,8 +403,8 @@ mod tests {
         // The library panics on a ReadIndex request without a context.
         message.set_msg_type(MessageType::MsgReadIndex);
         let bytes = encode_message(0, &message).unwrap();
-        assert!(decode_frame(2, &bytes).is_err());
-        assert!(decode_frame(2, b"").is_err() && decode_frame(2, &[0xff; 40]).is_err());
+        assert!(decode_frame(MemberId(2), &bytes).is_err());
+        assert!(decode_frame(MemberId(2), b"").is_err() && decode_frame(MemberId(2), &[0xff; 40]).is_err());
     }
 
     #[test]

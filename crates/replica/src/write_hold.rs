@@ -75,7 +75,7 @@ struct LeaderHold {
 
 /// See [`Group::hold_writes`](mnemon_store::Group::hold_writes).
 pub(crate) fn begin(replica: Arc<RaftReplica>, ttl_ms: u64) -> Option<Box<dyn WriteHold>> {
-    let (term, (reply, snapshot)) = (replica.last_entry().0, oneshot::channel());
+    let (term, (reply, snapshot)) = (replica.last_entry().term, oneshot::channel());
     let until_ms = replica.store().monotonic_ms() + LAPSE_AFTER_MS;
     let number = replica.shared.hold.lock().begin(SnapshotRequest { term, ttl_ms, reply }, until_ms)?;
     // The engine's thread ends the hold on time, even if the caller's runtime is blocked.
@@ -101,7 +101,7 @@ impl WriteHold for LeaderHold {
             // If a newer leader has acknowledged a write, the barrier brings an entry of its term into this log.
             barrier?.await.ok()?;
             let snapshot = (&mut self.snapshot).await.ok()?;
-            (self.replica.last_entry().0 == self.term).then_some(snapshot)
+            (self.replica.last_entry().term == self.term).then_some(snapshot)
         })
     }
 }

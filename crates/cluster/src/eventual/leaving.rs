@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver, WritePause};
 use mnemon_links::NodeId;
-use mnemon_replica::Member;
+use mnemon_replica::{Member, MemberId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -109,7 +109,7 @@ impl GroupController {
     /// The other members that have eventual tables: those that can confirm writes now, and the rest.
     pub(super) fn available_and_absent(&self, replicas: &EventualReplicas) -> (Vec<Member>, Vec<Member>) {
         let mut others = self.copies.members();
-        others.retain(|member| member.number != replicas.member && replicas.everywhere.is_used());
+        others.retain(|member| member.number != MemberId(replicas.member) && replicas.everywhere.is_used());
         others.into_iter().partition(|member| self.can_confirm(NodeId(member.node)))
     }
 
@@ -119,7 +119,7 @@ impl GroupController {
         let (mut needed, absent) = self.available_and_absent(replicas);
         let do_all_leave = needed.iter().all(|member| self.is_leaving(NodeId(member.node)));
         let lagging = replicas.everywhere.lagging();
-        needed.retain(|member| lagging.contains(&member.number));
+        needed.retain(|member| lagging.contains(&member.number.0));
         if do_all_leave {
             needed.extend(absent);
         }
@@ -158,7 +158,7 @@ pub(crate) async fn hand_over_after_removal(peers: &Peers, replicas: &EventualRe
     let until = Instant::now() + HAND_OVER_WITHIN;
     while Instant::now() < until {
         let mut is_accepted = false;
-        for member in members.iter().filter(|member| member.number != replicas.member) {
+        for member in members.iter().filter(|member| member.number != MemberId(replicas.member)) {
             // Connect by address, because the members have closed their links to this node.
             let ask = |message| async move {
                 let request = encode(&Request::Eventual(message));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
+use mnemon_replica::MemberId;
 use mnemon_store::GroupId;
 
 use super::partitions::ServingReplicas;
@@ -69,8 +70,8 @@ impl GroupController {
         let partitions = self.assigned_replicas().filter(is_unloaded);
         let mut tables =
             Vec::from_iter(partitions.flat_map(|(group, _)| self.catalog.directory().tables_of_group(group)));
-        let is_absent = |(number, node): (&u64, &NodeId)| {
-            !replicas.everywhere.has_loaded_from(*number) && !self.peers.can_reach(*node)
+        let is_absent = |(number, node): (&MemberId, &NodeId)| {
+            !replicas.everywhere.has_loaded_from(number.0) && !self.peers.can_reach(*node)
         };
         if !members.is_empty() && members.iter().all(is_absent) {
             tables.extend(self.catalog.directory().tables_of_group(GroupId::EVENTUAL));

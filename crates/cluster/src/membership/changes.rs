@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_links::{NodeId, Peer, Reachability, replace_unspecified_ip};
-use mnemon_replica::{Member, Status};
+use mnemon_replica::{Member, MemberId, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
 
@@ -80,7 +80,7 @@ pub(crate) async fn admit(
 }
 
 /// Replies to [`Request::Renew`].
-pub(crate) async fn renew(main: &GroupCopy, catalog: &Catalog, node: u128, after: u64) -> Reply {
+pub(crate) async fn renew(main: &GroupCopy, catalog: &Catalog, node: u128, after: MemberId) -> Reply {
     if main.member.leader().is_none() {
         return Reply::Later("the cluster has no leader".to_owned());
     }
@@ -162,7 +162,7 @@ fn joined(copy: &GroupCopy, now: &Status, node: &Member) -> Option<Reply> {
 }
 
 /// Removes a member. It is safe to stop that member once the reply is `Gone`.
-pub(crate) async fn remove(copy: &GroupCopy, number: u64) -> Reply {
+pub(crate) async fn remove(copy: &GroupCopy, number: MemberId) -> Reply {
     let gone = |now: &Status| now.was_removed(number).then_some(Reply::Gone);
     let propose = |_: &Status| {
         copy.member.remove_member(number);
@@ -191,7 +191,8 @@ pub(crate) async fn remove_node(copy: &GroupCopy, node: NodeId) -> Reply {
     }
     let members = copy.member.status().borrow().members.clone();
     // The ID 0 counts as removed, so a repeated request still waits until a quorum has applied the removal.
-    let number = members.iter().find(|member| member.node == node.0).map_or(0, |member| member.number);
+    let number =
+        members.iter().find(|member| member.node == node.0).map_or(MemberId::NONE, |member| member.number);
     remove(copy, number).await
 }
 
@@ -278,7 +279,7 @@ async fn find_running_holder(copy: &GroupCopy, node: &Member) -> Option<Member> 
 
 /// The unreachable member, if any, that a new node with the same name replaces. The new node must retry
 /// while that member appears to be reachable, and until an attempt to reconnect to it has failed.
-fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Option<u64>, Reply> {
+fn replaced(peers: &Peers, own: MemberId, now: &Status, node: &Member) -> Result<Option<MemberId>, Reply> {
     let is_reconnecting = |holder: &Member| {
         peers.links().reachability_of(NodeId(holder.node)) == Some(Reachability::Connecting)
     };
@@ -307,15 +308,16 @@ mod tests {
         let config = LinksConfig { listen, node: NodeId(1), name: "n1".to_owned(), secret: None };
         let peers = Peers::new(Links::bind(config).await.unwrap(), NodeId(1), None);
         let address = peers.links().local_addr().to_string();
-        let holder = Member { number: 2, node: 2, name: "n2".to_owned(), address };
-        let (mut now, new) = (Status::default(), Member { number: 0, node: 3, ..holder.clone() });
-        peers.members.meet(2, NodeId(2));
+        let holder = Member { number: MemberId(2), node: 2, name: "n2".to_owned(), address };
+        let (mut now, new) =
+            (Status::default(), Member { number: MemberId::NONE, node: 3, ..holder.clone() });
+        peers.members.meet(MemberId(2), NodeId(2));
         // The link's task does not run, because the test never yields again.
         peers.links().know(NodeId(2), &holder.address);
         now.members.push(holder);
-        assert!(matches!(replaced(&peers, 1, &now, &new), Err(Reply::Later(_))));
+        assert!(matches!(replaced(&peers, MemberId(1), &now, &new), Err(Reply::Later(_))));
 
         peers.links().forget(NodeId(2));
-        assert!(matches!(replaced(&peers, 1, &now, &new), Ok(Some(2))));
+        assert!(matches!(replaced(&peers, MemberId(1), &now, &new), Ok(Some(MemberId(2)))));
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use mnemon_links::ClusterError;
+use mnemon_replica::MemberId;
 use mnemon_store::GroupId;
 
 use super::joining::ANSWER_WITHIN;
@@ -47,7 +48,7 @@ impl GroupController {
     pub(crate) async fn founders_joined(&self) {
         let Some((main, founders)) = self.copies.get(GroupId::MAIN).zip(self.founders) else { return };
         // Members are numbered from 1, in the order in which they join.
-        let (last, mut status) = (founders as u64, main.member.status());
+        let (last, mut status) = (MemberId(founders as u64), main.member.status());
         tokio::select! {
             _ = status.wait_for(|now| now.was_removed(last) || now.address_of(last).is_some()) => {}
             _ = main.member.ended() => {}

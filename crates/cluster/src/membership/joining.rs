@@ -10,8 +10,8 @@ use mnemon_control::FormatLevel;
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::ClusterError;
 use mnemon_replica::{
-    GroupClock, GroupDirectory, GroupError, KnownDamage, Member, Membership, Opening, RaftReplica, Setup,
-    Timing,
+    GroupClock, GroupDirectory, GroupError, KnownDamage, Member, MemberId, Membership, Opening, RaftReplica,
+    Setup, Timing,
 };
 use mnemon_store::{GroupId, Replica as _, Store};
 use mnemon_table::schema::Placement;
@@ -206,7 +206,7 @@ impl Entering {
         self.secret_seed.unwrap_or_else(|| hash_seed::from_cluster_id(cluster))
     }
 
-    fn own(&self, number: u64) -> Member {
+    fn own(&self, number: MemberId) -> Member {
         let (name, address) = (self.name.clone(), self.address.clone());
         Member { number, node: self.peers.own().0, name, address }
     }
@@ -242,7 +242,7 @@ impl Entering {
         let seed = self.derive_seed(cluster);
         self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
         self.write_when_possible(|| {
-            directory.found_cluster(cluster, &self.own(1), copies.to_string(), store)
+            directory.found_cluster(cluster, &self.own(MemberId(1)), copies.to_string(), store)
         })
         .await?;
         tracing::info!("this node has founded a cluster");
@@ -254,7 +254,7 @@ impl Entering {
     async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
         // From now on, block local writes that the cluster's databases would shadow.
         let kept = self.catalog.admin().await_databases();
-        let request = encode(&Request::Join { node: self.own(0), kept });
+        let request = encode(&Request::Join { node: self.own(MemberId::NONE), kept });
         loop {
             let Resolved { addresses, failures: mut causes } = resolved(&self.peers, &self.join).await;
             if let Some(expected) = self.expect {
@@ -280,7 +280,7 @@ impl Entering {
                             tracing::info!(
                                 node = self.name,
                                 group = GroupId::MAIN.0,
-                                member = number,
+                                member = number.0,
                                 by = peer.name,
                                 "this node has joined the cluster"
                             );
@@ -345,7 +345,7 @@ impl Entering {
         // Cannot fail: a node enters its cluster only once.
         let _ = self.controller.eventual.set(EventualReplicas::new(
             catalog,
-            member.membership().member,
+            member.membership().member.0,
             self.name.clone(),
             clock,
             volume::current().exists(&self.controller.copies.leave_marker()),
@@ -377,8 +377,8 @@ impl Entering {
     /// Replicates the databases of a new cluster, unless its default is local. This needs the founder to be the sole
     /// member, because another node might already have keys in its local databases.
     async fn place_databases(&self, member: &RaftReplica) -> Result<(), String> {
-        let is_new = member.status().borrow().last_member == 1
-            && member.default_copies().is_some_and(|stored| stored.last_member == 0);
+        let is_new = member.status().borrow().last_member == MemberId(1)
+            && member.default_copies().is_some_and(|stored| stored.last_member == MemberId::NONE);
         let default_copies = self.catalog.default_copies();
         if !is_new || default_copies.get() == Some(Placement::Local) {
             return Ok(());

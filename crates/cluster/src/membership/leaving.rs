@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use mnemon_api::{ErrorCode, Failure, Leave};
 use mnemon_links::NodeId;
-use mnemon_replica::{Member, Placed, RaftReplica, Status};
+use mnemon_replica::{Member, MemberId, Placed, RaftReplica, Status};
 use mnemon_store::{GroupId, SchemaJob, StoreError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -88,7 +88,7 @@ fn not_ready(cause: NotReady) -> Failure {
     }
 }
 
-fn check_not_last(now: &Status, own: u64) -> Result<(), Failure> {
+fn check_not_last(now: &Status, own: MemberId) -> Result<(), Failure> {
     if now.members.iter().any(|member| member.number != own) {
         return Ok(());
     }
@@ -98,7 +98,7 @@ fn check_not_last(now: &Status, own: u64) -> Result<(), Failure> {
 
 /// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
 /// that are down.
-fn check_quorum_without(main: &RaftReplica, absent: &BTreeSet<u64>) -> Result<(), Failure> {
+fn check_quorum_without(main: &RaftReplica, absent: &BTreeSet<MemberId>) -> Result<(), Failure> {
     let (own, now) = (main.membership().member, main.status().borrow().clone());
     let staying = || now.members.iter().filter(|of| of.number != own && now.voters.contains(&of.number));
     let down: Vec<&str> =
@@ -219,7 +219,7 @@ impl ClusterStatus {
     }
 
     /// The member IDs of the other voters that do not reply to a request now.
-    async fn unresponsive_voters(&self, now: &Status, own: u64) -> BTreeSet<u64> {
+    async fn unresponsive_voters(&self, now: &Status, own: MemberId) -> BTreeSet<MemberId> {
         let ask = |voter: &Member| {
             let (links, node, number) = (self.peers.links().clone(), NodeId(voter.node), voter.number);
             async move { links.call(node, encode(&Request::Meet), REPLY_TIMEOUT).await.is_err().then_some(number) }
@@ -372,7 +372,7 @@ impl GroupController {
 }
 
 /// Tries the other members in order and returns the first reply.
-async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Option<Reply> {
+async fn ask_any(peers: &Peers, now: &Status, own: MemberId, request: &Request) -> Option<Reply> {
     for member in now.members.iter().filter(|member| member.number != own) {
         let asked = peers.links().call_address(&member.address, encode(request), LEAVE_WITHIN).await;
         if let Ok((_, reply)) = asked

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::{random_uuid, volume};
 use mnemon_links::NodeId;
-use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
+use mnemon_replica::{GroupDirectory, LogExtent, MemberId, RaftReplica};
 use mnemon_store::{GroupId, Store};
 
 use super::joining::{Entering, blocking};
@@ -40,7 +40,7 @@ impl Entering {
     pub(super) async fn is_outdated(
         &self,
         cluster: &FormerCluster,
-        number: u64,
+        number: MemberId,
         log: LogExtent,
     ) -> Result<bool, String> {
         self.check_no_second_cluster()?;
@@ -58,7 +58,7 @@ impl Entering {
     }
 
     /// Whether a member confirms the removal of this node's member ID.
-    async fn was_removed(&self, number: u64, standings: &[Standing]) -> bool {
+    async fn was_removed(&self, number: MemberId, standings: &[Standing]) -> bool {
         let request = encode(&Request::IsMember { group: GroupId::MAIN, number });
         for address in standings.last().map_or(&[][..], |standing| &standing.addresses) {
             let reply = self.peers.links().call_address(address, request.clone(), REPLY_WITHIN).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mnemon_disc::volume;
 use mnemon_links::FormerPeer;
-use mnemon_replica::{GroupError, Member, Membership, RaftReplica};
+use mnemon_replica::{GroupError, Member, MemberId, Membership, RaftReplica};
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
@@ -118,11 +118,12 @@ pub(crate) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: 
     drop(cluster.state.clone().wait_for(|state| *state == State::In).await);
     while main.closed().is_none() {
         if let Some(former) = FormerCluster::of(&cluster.peers.links().former_peers()) {
-            let (file, cause) = if main.status().borrow().last_member == 1 && is_empty(&cluster.catalog) {
-                (OUTDATED, RESTART_FOUNDER.to_owned())
-            } else {
-                (SECOND_CLUSTER, former.describe_conflict(&path))
-            };
+            let (file, cause) =
+                if main.status().borrow().last_member == MemberId(1) && is_empty(&cluster.catalog) {
+                    (OUTDATED, RESTART_FOUNDER.to_owned())
+                } else {
+                    (SECOND_CLUSTER, former.describe_conflict(&path))
+                };
             // A program that embeds the node may keep running.
             let copies = cluster.copies.all();
             drop(

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_disc::{DiscError, random_uuid, volume};
 use mnemon_links::ClusterError;
-use mnemon_replica::{GroupDirectory, GroupError, Member, Membership, RaftReplica};
+use mnemon_replica::{GroupDirectory, GroupError, Member, MemberId, Membership, RaftReplica};
 use mnemon_store::{GroupId, Replica as _, Store};
 use tokio::time::{Instant, sleep};
 
@@ -224,7 +224,7 @@ impl Entering {
         let standings = self.ask_members(std::slice::from_ref(&leader.address)).await?;
         let mut renewed = Err(NotRenewed::Unsupported);
         if leader.can_renew {
-            renewed = self.renew(&leader.address, 0).await;
+            renewed = self.renew(&leader.address, MemberId::NONE).await;
         }
         if let Ok(current) = renewed {
             self.write_when_possible(|| Ok(volume::write_file(&self.path, DAMAGED, &[])?)).await?;
@@ -250,7 +250,7 @@ impl Entering {
     }
 
     /// Asks the member at an address to give this node an ID above `after`. With 0, it only reports the current one.
-    async fn renew(&self, address: &str, after: u64) -> Result<Admission, NotRenewed> {
+    async fn renew(&self, address: &str, after: MemberId) -> Result<Admission, NotRenewed> {
         let request = encode(&Request::Renew { node: self.peers.own().0, after });
         let reply = self.peers.links().call_address(address, request, ANSWER_WITHIN).await;
         match decode(&reply.map_err(|cause| NotRenewed::Later(cause.to_string()))?.1) {
@@ -281,7 +281,7 @@ impl Entering {
                 .map_err(|cause| format!("cannot delete {marker} in {}: {cause}", self.path.display()))?;
         }
         tracing::warn!(
-            member = admission.membership.member,
+            member = admission.membership.member.0,
             kept_in = %self.path.join("old-*").display(),
             "set the damaged replica of the main group aside; the node copies it again under a new member ID"
         );
@@ -292,7 +292,7 @@ impl Entering {
     pub(super) async fn fetch_hash_seed(&self, addresses: &[String]) -> Option<[u64; 4]> {
         for address in addresses {
             if matches!(self.ask_level(address).await, Ok((_, true)))
-                && let Ok(admission) = self.renew(address, 0).await
+                && let Ok(admission) = self.renew(address, MemberId::NONE).await
             {
                 return Some(admission.seed);
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_links::{ClusterError, NodeId};
-use mnemon_replica::RaftReplica;
+use mnemon_replica::{MemberId, RaftReplica};
 use mnemon_store::Group as _;
 use mnemon_table::Catalog;
 use tokio::task::JoinSet;
@@ -57,7 +57,8 @@ pub(super) async fn confirm_directory(peers: &Peers, main: &RaftReplica) -> bool
 pub(crate) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) -> Reply {
     let members = main.member.status().borrow().members.clone();
     // No member has the ID 0, so a removed node gets an empty footprint.
-    let number = members.iter().find(|member| member.node == node.0).map_or(0, |member| member.number);
+    let number =
+        members.iter().find(|member| member.node == node.0).map_or(MemberId::NONE, |member| member.number);
     let Some(footprint) = main.member.footprint(number).await else {
         return Reply::Later("the node's replica of the main group has closed".to_owned());
     };

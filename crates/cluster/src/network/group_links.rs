@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_links::{Class, NodeId};
-use mnemon_replica::{LogMemory, Member, Placed, RaftReplica, SnapshotOffer, Status, TransferError};
+use mnemon_replica::{
+    LogMemory, Member, MemberId, Placed, RaftReplica, SnapshotOffer, Status, TransferError,
+};
 use mnemon_store::GroupId;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
@@ -25,32 +27,32 @@ const PART_WITHIN: Duration = Duration::from_secs(60);
 
 /// Maps a group's member IDs to nodes, excluding this node.
 #[derive(Default)]
-pub(crate) struct MemberMap(RwLock<HashMap<u64, NodeId>>);
+pub(crate) struct MemberMap(RwLock<HashMap<MemberId, NodeId>>);
 
 impl MemberMap {
     /// A node's member ID. A restarted node may also be known by an earlier, lower ID.
-    pub(crate) fn number_of(&self, node: NodeId) -> Option<u64> {
+    pub(crate) fn number_of(&self, node: NodeId) -> Option<MemberId> {
         self.0.read().iter().filter(|(_, known)| **known == node).map(|(number, _)| *number).max()
     }
 
-    pub(crate) fn node_of(&self, number: u64) -> Option<NodeId> {
+    pub(crate) fn node_of(&self, number: MemberId) -> Option<NodeId> {
         self.0.read().get(&number).copied()
     }
 
-    pub(crate) fn all(&self) -> HashMap<u64, NodeId> {
+    pub(crate) fn all(&self) -> HashMap<MemberId, NodeId> {
         self.0.read().clone()
     }
 
     /// Records a member that this replica does not know yet. The group may have moved while this node was
     /// down.
-    pub(crate) fn meet(&self, number: u64, node: NodeId) {
+    pub(crate) fn meet(&self, number: MemberId, node: NodeId) {
         if self.node_of(number) != Some(node) {
             self.0.write().insert(number, node);
         }
     }
 
     /// Replaces the mapping and returns the previous one.
-    fn replace(&self, nodes: HashMap<u64, NodeId>) -> HashMap<u64, NodeId> {
+    fn replace(&self, nodes: HashMap<MemberId, NodeId>) -> HashMap<MemberId, NodeId> {
         std::mem::replace(&mut *self.0.write(), nodes)
     }
 }
@@ -111,8 +113,8 @@ impl GroupLinks {
     }
 
     /// Sets this node's member ID.
-    pub(crate) fn set_own(&self, number: u64) {
-        self.own.store(number, Ordering::Relaxed);
+    pub(crate) fn set_own(&self, number: MemberId) {
+        self.own.store(number.0, Ordering::Relaxed);
     }
 
     pub(crate) fn group(&self) -> GroupId {
@@ -128,12 +130,12 @@ impl GroupLinks {
     }
 
     /// Whether a member can be reached.
-    pub(crate) fn is_connected(&self, number: u64) -> bool {
+    pub(crate) fn is_connected(&self, number: MemberId) -> bool {
         self.numbers.node_of(number).is_some_and(|node| self.peers.can_reach(node))
     }
 
     /// Sends one request of a snapshot transfer, and blocks until the reply.
-    fn transfer(&self, to: u64, request: &Request) -> Result<(), TransferError> {
+    fn transfer(&self, to: MemberId, request: &Request) -> Result<(), TransferError> {
         let node = self.numbers.node_of(to);
         let node =
             node.ok_or_else(|| TransferError::Link("the receiving node's address is unknown".to_owned()))?;
@@ -147,9 +149,9 @@ impl GroupLinks {
         }
     }
 
-    fn send_on(&self, class: Class, to: u64, mut frame: Vec<u8>) {
+    fn send_on(&self, class: Class, to: MemberId, mut frame: Vec<u8>) {
         if let Some(node) = self.numbers.node_of(to) {
-            let own = self.own.load(Ordering::Relaxed);
+            let own = MemberId(self.own.load(Ordering::Relaxed));
             // Only a member that joined earlier can have missed this node's admission.
             if self.group == GroupId::MAIN
                 && to < own
@@ -165,8 +167,8 @@ impl GroupLinks {
 }
 
 /// Marks a frame as a Raft message from a member of a group.
-fn append_trailer(frame: &mut Vec<u8>, member: u64, group: GroupId) {
-    frame.extend_from_slice(&member.to_le_bytes());
+fn append_trailer(frame: &mut Vec<u8>, member: MemberId, group: GroupId) {
+    frame.extend_from_slice(&member.0.to_le_bytes());
     frame.extend_from_slice(&group.0.to_le_bytes());
     frame.push(CONSENSUS);
 }
@@ -180,11 +182,11 @@ impl mnemon_replica::Links for GroupLinks {
         self.main_status.as_ref().map(|status| status.borrow().level)
     }
 
-    fn send(&self, to: u64, frame: Vec<u8>) {
+    fn send(&self, to: MemberId, frame: Vec<u8>) {
         self.send_on(class_of(self.group), to, frame);
     }
 
-    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+    fn send_urgent(&self, to: MemberId, frame: Vec<u8>) {
         self.send_on(Class::Urgent, to, frame);
     }
 
@@ -193,7 +195,11 @@ impl mnemon_replica::Links for GroupLinks {
         self.peers.links().worker(key).cloned()
     }
 
-    fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+    fn has_caught_up(
+        &self,
+        member: MemberId,
+        within: Duration,
+    ) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         let (links, node, group) = (self.peers.links().clone(), self.numbers.node_of(member), self.group);
         Box::pin(async move {
             let Some(node) = node else { return false };
@@ -206,15 +212,15 @@ impl mnemon_replica::Links for GroupLinks {
         self.peers.log_memory.clone()
     }
 
-    fn offer_snapshot(&self, to: u64, offer: SnapshotOffer) -> Result<(), TransferError> {
+    fn offer_snapshot(&self, to: MemberId, offer: SnapshotOffer) -> Result<(), TransferError> {
         self.transfer(to, &Request::SnapshotOffer { group: self.group, offer })
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+    fn send_part(&self, to: MemberId, part: Vec<u8>) -> Result<(), TransferError> {
         self.transfer(to, &Request::Part { group: self.group, part })
     }
 
-    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+    fn unreachable_ms(&self, member: MemberId) -> Option<u64> {
         // Report a removed member as unreachable, so that callers do not wait for it.
         let Some(node) = self.numbers.node_of(member) else { return Some(0) };
         let absence = self.peers.absence(node)?;
@@ -241,7 +247,7 @@ impl mnemon_replica::Links for GroupLinks {
 
     fn members_changed(&self, members: &[Member]) {
         let own = self.peers.own();
-        let others: HashMap<u64, NodeId> = members
+        let others: HashMap<MemberId, NodeId> = members
             .iter()
             .map(|member| (member.number, NodeId(member.node)))
             .filter(|(_, node)| *node != own)
@@ -264,7 +270,7 @@ mod tests {
     #[test]
     fn the_encoding_is_pinned() {
         let mut frame = b"frame".to_vec();
-        append_trailer(&mut frame, 2, GroupId(3));
+        append_trailer(&mut frame, MemberId(2), GroupId(3));
         mnemon_testkit::formats::pin_bytes("raft_trailer", &frame);
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mnemon_links::NodeId;
-use mnemon_replica::{Member, Status};
+use mnemon_replica::{Member, MemberId, Status};
 use mnemon_store::GroupId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ pub(crate) struct Introductions {
     /// The members of the main group, including this node.
     members: Mutex<Vec<Member>>,
     /// By member ID, the time of the first unanswered message or of the latest introduction.
-    unanswered_since: Mutex<BTreeMap<u64, Instant>>,
+    unanswered_since: Mutex<BTreeMap<MemberId, Instant>>,
 }
 
 impl Introductions {
@@ -41,7 +41,7 @@ impl Introductions {
     }
 
     /// Records a Raft message to a member. Returns the introduction to send before it, if one is due.
-    pub(super) fn record_sent(&self, to: u64) -> Option<Vec<u8>> {
+    pub(super) fn record_sent(&self, to: MemberId) -> Option<Vec<u8>> {
         let now = Instant::now();
         let mut unanswered_since = self.unanswered_since.lock();
         let since = unanswered_since.entry(to).or_insert(now);
@@ -56,7 +56,7 @@ impl Introductions {
     }
 
     /// Records a Raft message from a member.
-    pub(crate) fn record_received(&self, from: u64) {
+    pub(crate) fn record_received(&self, from: MemberId) {
         self.unanswered_since.lock().remove(&from);
     }
 }
@@ -81,7 +81,7 @@ impl Peers {
 /// Member IDs increase, so a higher ID than any known one was not removed. It may still belong to a node that
 /// a forced recovery has left behind. The list of such a node conflicts with the changes applied here, unless
 /// the two lists share no other member. A leader accepts no introduction, which covers a sole survivor.
-fn has_missed_admission(status: &Status, own: u64, sender: u64, members: &[Member]) -> bool {
+fn has_missed_admission(status: &Status, own: MemberId, sender: MemberId, members: &[Member]) -> bool {
     let is_consistent = |member: &Member| {
         member.number > status.last_member
             || status.members.iter().any(|known| (known.number, known.node) == (member.number, member.node))
@@ -98,7 +98,7 @@ mod tests {
 
     fn members(numbers: &[u64]) -> Vec<Member> {
         let member = |number: &u64| Member {
-            number: *number,
+            number: MemberId(*number),
             node: u128::from(*number),
             name: format!("n{number}"),
             address: format!("n{number}:7101"),
@@ -106,7 +106,7 @@ mod tests {
         numbers.iter().map(member).collect()
     }
 
-    fn status(numbers: &[u64], last_member: u64) -> Status {
+    fn status(numbers: &[u64], last_member: MemberId) -> Status {
         let mut status = Status::default();
         status.members = members(numbers);
         status.last_member = last_member;
@@ -115,20 +115,30 @@ mod tests {
 
     #[test]
     fn a_later_member_is_accepted_but_a_removed_one_is_not() {
-        assert!(has_missed_admission(&status(&[1, 2, 3], 3), 2, 5, &members(&[2, 4, 5])));
-        assert!(!has_missed_admission(&status(&[1, 2], 3), 2, 3, &members(&[1, 2, 3])));
-        assert!(!has_missed_admission(&Status::default(), 2, 3, &members(&[1, 2, 3])));
+        assert!(has_missed_admission(
+            &status(&[1, 2, 3], MemberId(3)),
+            MemberId(2),
+            MemberId(5),
+            &members(&[2, 4, 5])
+        ));
+        assert!(!has_missed_admission(
+            &status(&[1, 2], MemberId(3)),
+            MemberId(2),
+            MemberId(3),
+            &members(&[1, 2, 3])
+        ));
+        assert!(!has_missed_admission(&Status::default(), MemberId(2), MemberId(3), &members(&[1, 2, 3])));
     }
 
     #[test]
     fn a_node_left_behind_by_a_forced_recovery_is_not_accepted() {
-        let mut survivor = status(&[2], 3);
-        assert!(!has_missed_admission(&survivor, 2, 5, &members(&[1, 2, 3, 4, 5])));
-        survivor.leader = Some(2);
-        assert!(!has_missed_admission(&survivor, 2, 5, &members(&[2, 4, 5])));
+        let mut survivor = status(&[2], MemberId(3));
+        assert!(!has_missed_admission(&survivor, MemberId(2), MemberId(5), &members(&[1, 2, 3, 4, 5])));
+        survivor.leader = Some(MemberId(2));
+        assert!(!has_missed_admission(&survivor, MemberId(2), MemberId(5), &members(&[2, 4, 5])));
 
-        let mut with_reused_id = status(&[2, 4], 4);
+        let mut with_reused_id = status(&[2, 4], MemberId(4));
         with_reused_id.members[1].node = 40;
-        assert!(!has_missed_admission(&with_reused_id, 2, 5, &members(&[2, 4, 5])));
+        assert!(!has_missed_admission(&with_reused_id, MemberId(2), MemberId(5), &members(&[2, 4, 5])));
     }
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use mnemon_links::NodeId;
+use mnemon_replica::MemberId;
 use mnemon_store::GroupId;
 
 use super::group_links::GroupCopy;
@@ -40,7 +41,7 @@ impl Peers {
             // The main group contains every node, so only its voters connect, to detect each other's
             // failures.
             let is_everywhere = copy.links.group() == GroupId::MAIN;
-            let is_partner = |number: &u64| !is_everywhere || voters.contains(number);
+            let is_partner = |number: &MemberId| !is_everywhere || voters.contains(number);
             if is_partner(&copy.member.membership().member) {
                 let others = copy.links.numbers().all().into_iter();
                 partners.extend(others.filter(|(number, _)| is_partner(number)).map(|(_, node)| node));

@@ -10,7 +10,7 @@ use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
 use mnemon_distribution::DownReason;
 use mnemon_links::{Links, NodeId, Reachability};
-use mnemon_replica::{LogExtent, LogMemory, Member};
+use mnemon_replica::{LogExtent, LogMemory, Member, MemberId};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -252,7 +252,7 @@ impl Peers {
     }
 
     /// The members that were unreachable at the last check, by main group member ID.
-    pub(crate) fn absent(&self) -> HashMap<u64, Absence> {
+    pub(crate) fn absent(&self) -> HashMap<MemberId, Absence> {
         let absent = self.absent.read();
         let members = self.members.all().into_iter();
         members.filter_map(|(number, node)| Some((number, *absent.get(&node)?))).collect()
@@ -264,7 +264,7 @@ impl Peers {
     }
 
     /// Whether a member can be reached.
-    pub(crate) fn is_connected(&self, number: u64) -> bool {
+    pub(crate) fn is_connected(&self, number: MemberId) -> bool {
         self.members.node_of(number).is_some_and(|node| self.can_reach(node))
     }
 

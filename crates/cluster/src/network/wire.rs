@@ -1,7 +1,9 @@
 //! The messages between nodes, and their encoding.
 
 use mnemon_control::FormatLevel;
-use mnemon_replica::{Footprint, LogSummary, Member, Shortage, SnapshotOffer, Survivors};
+use mnemon_replica::{
+    Footprint, LogPosition, LogSummary, Member, MemberId, Shortage, SnapshotOffer, Survivors,
+};
 use mnemon_store::GroupId;
 use mnemon_table::RemoteError;
 use mnemon_table::router::Protocol;
@@ -37,7 +39,7 @@ pub(crate) enum Request {
         part: Vec<u8>,
     },
     /// Remove a member from a group.
-    Remove { group: GroupId, number: u64 },
+    Remove { group: GroupId, number: MemberId },
     /// Stop using the local replica, because the receiver is about to be removed from the group.
     Retire { group: GroupId },
     /// Apply all entries that the group committed before this request.
@@ -47,7 +49,7 @@ pub(crate) enum Request {
     /// Report whether the receiver is in a cluster.
     Meet,
     /// Report whether `number` is a member of the group.
-    IsMember { group: GroupId, number: u64 },
+    IsMember { group: GroupId, number: MemberId },
     /// Create a table with this schema in one of the receiver's groups.
     #[serde(with = "serde_bytes")]
     CreateTable(Vec<u8>),
@@ -112,7 +114,7 @@ pub(crate) enum Request {
     /// The sender's replica is damaged. Sent from format level 19 on.
     Damaged(DamageReport),
     /// Give the member on this node an ID above `after` in the main group. Sent from format level 19 on.
-    Renew { node: u128, after: u64 },
+    Renew { node: u128, after: MemberId },
     /// An operator lets a data group continue without its damaged replicas. Sent from format level 19 on.
     GiveUpDamaged { group: GroupId },
     /// The sender's state. Sent to nodes that accept format level 19.
@@ -143,7 +145,7 @@ impl Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// The node is a member of the group.
-    Joined { cluster: u128, number: u64, members: Vec<Member> },
+    Joined { cluster: u128, number: MemberId, members: Vec<Member> },
     /// The request failed permanently.
     Refused(String),
     /// Creating a table failed with this error.
@@ -172,7 +174,7 @@ pub(crate) enum Reply {
     /// The reply to a survey.
     Holding(Option<Holding>),
     /// The node is a member of the cluster, whose stores hash keys with `seed`.
-    Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
+    Admitted { cluster: u128, number: MemberId, members: Vec<Member>, seed: [u64; 4] },
     /// The reply to [`Request::Standing`].
     Standing(Standing),
     /// The reply to [`Request::FormatLevel`].
@@ -213,11 +215,11 @@ pub(crate) enum PartitionRequest {
 /// A replica's own view of its group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReplicaState {
-    pub(crate) member: u64,
+    pub(crate) member: MemberId,
     /// The term and index of the replica's last log entry.
-    pub(crate) last_entry: (u64, u64),
+    pub(crate) last_entry: LogPosition,
     /// The voters' member IDs. Empty until the replica has received the rows.
-    pub(crate) voters: Vec<u64>,
+    pub(crate) voters: Vec<MemberId>,
     pub(crate) has_leader: bool,
     pub(crate) is_fenced: bool,
     pub(crate) has_confirmed_members: bool,
@@ -233,7 +235,7 @@ pub(crate) enum Holding {
         /// See [`Copies::absence`].
         token: u64,
         /// The ID of a member that has not received its first snapshot.
-        member: Option<u64>,
+        member: Option<MemberId>,
     },
     /// A running RAM replica of a mixed group.
     RamLearner(LogSummary),

@@ -54,8 +54,8 @@ impl Balancer {
         let mut term = (0, Instant::now());
         loop {
             sleep(CHECK_INTERVAL).await;
-            if term.0 != main.last_entry().0 {
-                term = (main.last_entry().0, Instant::now());
+            if term.0 != main.last_entry().term {
+                term = (main.last_entry().term, Instant::now());
             }
             if let Err(cause) = vacate_removed_node(&main).await {
                 tracing::debug!(%cause, "cannot reassign the replicas of a removed node; retrying");
@@ -174,7 +174,7 @@ impl Balancer {
         } else if step.is_empty {
             // A node that this leader cannot reach may have reached the previous one. The margin is for clock rates.
             let is_new_leader =
-                term.0 != main.last_entry().0 || term.1.elapsed() < self.partition_lease() / 4 * 5;
+                term.0 != main.last_entry().term || term.1.elapsed() < self.partition_lease() / 4 * 5;
             if is_new_leader && self.may_have_lease(main, partition) {
                 return Err("its unreachable node may still serve it".to_owned());
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_links::NodeId;
-use mnemon_replica::{Placed, RaftReplica};
+use mnemon_replica::{MemberId, Placed, RaftReplica};
 use mnemon_store::GroupId;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
@@ -132,7 +132,7 @@ impl LeaderBalancer {
 /// Replies to [`Request::HandOver`].
 pub(crate) async fn hand_over_on_request(copy: &GroupCopy, from: NodeId) -> Reply {
     let (now, lags) = (copy.member.status().borrow().clone(), copy.member.follower_lags());
-    let is_ready = |voter: &u64| {
+    let is_ready = |voter: &MemberId| {
         copy.links.numbers().node_of(*voter) == Some(from)
             && !copy.member.is_sending_snapshot()
             && lags.get(voter).is_none_or(|lag| lag.ms <= LAG_MAX_MS)

@@ -79,12 +79,14 @@ pub(super) fn replica_storage(storage: Storage) -> ReplicaStorage {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_replica::MemberId;
+
     use super::*;
 
     #[test]
     fn tables_with_as_many_copies_are_on_the_same_nodes() {
         let member = |number: u64| Member {
-            number,
+            number: MemberId(number),
             node: u128::from(number) * 10,
             name: format!("n{number}"),
             address: String::new(),
@@ -110,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_group_without_nodes_is_not_reused() {
-        let members = [Member { number: 1, node: 10, name: "n1".to_owned(), address: String::new() }];
+        let members =
+            [Member { number: MemberId(1), node: 10, name: "n1".to_owned(), address: String::new() }];
         let placed = BTreeMap::from([(GroupId(1), Placed { copies: Some(ALL_NODES), ..Placed::default() })]);
         assert_eq!(chosen(&Placement::All, &members, &placed, |_| true, 10), Ok((vec![10], Some(ALL_NODES))));
     }

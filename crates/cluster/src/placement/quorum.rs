@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use mnemon_links::NodeId;
-use mnemon_replica::VOTERS_MAX;
+use mnemon_replica::{LogPosition, VOTERS_MAX};
 use mnemon_store::{GroupId, StoreError};
 use tokio::time::{sleep, timeout};
 
@@ -17,9 +17,6 @@ use crate::replicas::groups::GroupController;
 /// How long reachable nodes may take to become voters and catch up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The term and index of a log entry.
-type Entry = (u64, u64);
 
 /// Waits until a quorum of `nodes` votes, and has every entry that was committed before the call.
 pub(super) async fn await_writes(
@@ -32,14 +29,14 @@ pub(super) async fn await_writes(
     }
     // Groups of three or four nodes have three voters.
     let quorum = if nodes.len() < VOTERS_MAX { 2 } else { VOTERS_MAX / 2 + 1 };
-    let newest_of_quorum = |oldest: Entry| {
+    let newest_of_quorum = |oldest: LogPosition| {
         let voters = nodes.iter().map(|node| await_voter(controller, group, NodeId(*node), oldest));
         FuturesUnordered::from_iter(voters)
             .take(quorum)
             .fold(oldest, |newest, entry| std::future::ready(newest.max(entry)))
     };
     // At least one voter in any quorum has all committed entries.
-    let caught_up = async { newest_of_quorum(newest_of_quorum(Entry::default()).await).await };
+    let caught_up = async { newest_of_quorum(newest_of_quorum(LogPosition::default()).await).await };
     let reachable = nodes.iter().filter(|node| controller.peers.can_reach(NodeId(**node))).count();
     if reachable >= quorum && timeout(CATCH_UP_WITHIN, caught_up).await.is_ok() {
         return Ok(());
@@ -52,7 +49,12 @@ pub(super) async fn await_writes(
 }
 
 /// Waits until a node votes and its log has reached `oldest`. Returns its last entry.
-async fn await_voter(controller: &GroupController, group: GroupId, node: NodeId, oldest: Entry) -> Entry {
+async fn await_voter(
+    controller: &GroupController,
+    group: GroupId,
+    node: NodeId,
+    oldest: LogPosition,
+) -> LogPosition {
     loop {
         match controller.replica_state(node, group).await {
             Some(state) if state.voters.contains(&state.member) && state.last_entry >= oldest => {

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use mnemon_api::Alarm;
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
-use mnemon_replica::{Grant, Placed, RaftReplica, Status};
+use mnemon_replica::{Grant, MemberId, Placed, RaftReplica, Status};
 use mnemon_store::GroupId;
 use tokio::time::timeout;
 
@@ -176,7 +176,7 @@ pub(crate) async fn hand_over(copy: &GroupCopy) {
 }
 
 /// Transfers this node's leadership to a voter, and waits for the new leader.
-pub(crate) async fn hand_over_to(copy: &GroupCopy, voter: u64) {
+pub(crate) async fn hand_over_to(copy: &GroupCopy, voter: MemberId) {
     let (own, mut status) = (copy.member.membership().member, copy.member.status());
     copy.member.hand_over(voter);
     let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use mnemon_derive::ThreadSafe;
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
-use mnemon_replica::{GroupDirectory, Member, Membership, Placed, RaftReplica, Status, Timing};
+use mnemon_replica::{GroupDirectory, Member, MemberId, Membership, Placed, RaftReplica, Status, Timing};
 use mnemon_store::{Group, GroupId, Replica as _, Store};
 use mnemon_table::Catalog;
 use tokio::time::Instant;
@@ -269,9 +269,11 @@ impl GroupController {
                     };
                 }
             } else if placed.voting_nodes().first() == Some(&own.node) {
-                let first = Member { number: 1, ..own };
+                let first = Member { number: MemberId(1), ..own };
                 let cluster = main.membership().cluster;
-                directory.found((cluster, group), 1, &[first], &store).map_err(|cause| cause.to_string())?;
+                directory
+                    .found((cluster, group), MemberId(1), &[first], &store)
+                    .map_err(|cause| cause.to_string())?;
             } else {
                 return Err("waiting for the first assigned node to create the replica group".to_owned());
             }

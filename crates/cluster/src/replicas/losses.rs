@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_api::{Alarm, Failure, Severity};
 use mnemon_disc::volume;
-use mnemon_replica::{Loss, LossCause, RaftReplica};
+use mnemon_replica::{Loss, LossCause, MemberId, RaftReplica};
 use mnemon_store::GroupId;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Consistency;
@@ -29,7 +29,11 @@ pub(crate) fn loss_of_memory(copies: usize) -> LossCause {
 }
 
 /// Whether the remaining replicas of a group include a voter of every quorum, and so have every acknowledged write.
-pub(super) fn has_every_write(voters: &[u64], is_one_of_two: bool, remains: impl Fn(u64) -> bool) -> bool {
+pub(super) fn has_every_write(
+    voters: &[MemberId],
+    is_one_of_two: bool,
+    remains: impl Fn(MemberId) -> bool,
+) -> bool {
     is_one_of_two || 2 * voters.iter().filter(|voter| remains(**voter)).count() > voters.len()
 }
 

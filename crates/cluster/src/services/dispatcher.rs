@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
-use mnemon_replica::{RaftReplica, Shortage};
+use mnemon_replica::{MemberId, RaftReplica, Shortage};
 use mnemon_store::{GroupId, Replica as _};
 use mnemon_table::{Catalog, TableError};
 
@@ -140,7 +140,7 @@ impl Handler for Dispatcher {
 impl Dispatcher {
     /// Calls `what` for each local replica whose group includes `node`, passing the node's member ID. A
     /// restarted node may also be known by an earlier ID.
-    fn for_each_shared_replica(&self, node: NodeId, what: impl Fn(&RaftReplica, u64)) {
+    fn for_each_shared_replica(&self, node: NodeId, what: impl Fn(&RaftReplica, MemberId)) {
         for copy in self.0.upgrade().iter().flat_map(|cluster| cluster.controller.copies.all()) {
             let numbers = copy.links.numbers().all().into_iter().filter(|(_, known)| *known == node);
             numbers.for_each(|(number, _)| what(&copy.member, number));
@@ -159,7 +159,7 @@ fn receive_message(controller: &GroupController, from: &Peer, mut message: Vec<u
             let Some((rest, group)) = message.split_last_chunk() else { return };
             let Some((frame, number)) = rest.split_last_chunk() else { return };
             if let Some(copy) = copies.get(GroupId(u32::from_le_bytes(*group))) {
-                let number = u64::from_le_bytes(*number);
+                let number = MemberId(u64::from_le_bytes(*number));
                 if copy.links.group() == GroupId::MAIN {
                     peers.introductions.record_received(number);
                 }

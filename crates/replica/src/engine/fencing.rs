@@ -3,7 +3,7 @@
 
 use super::Engine;
 use crate::error::GroupError;
-use crate::members::{Member, MemberChange};
+use crate::members::{Member, MemberChange, MemberId};
 
 /// Isolates this replica from members of earlier generations. Each recovery of a group starts a new
 /// generation.
@@ -12,7 +12,7 @@ pub(super) struct Fence {
     /// The replica is stopped: it neither votes, campaigns nor accepts entries.
     pub(super) is_closed: bool,
     /// The highest member ID of earlier generations.
-    last_member: u64,
+    last_member: MemberId,
     /// Membership changes up to this log index were proposed in an earlier generation and are skipped. No
     /// other replica applies these entries, because new members start from a later snapshot.
     pub(super) last_index: u64,
@@ -20,7 +20,7 @@ pub(super) struct Fence {
 
 impl Fence {
     /// Whether messages from this member are dropped.
-    pub(super) fn blocks(&self, member: u64) -> bool {
+    pub(super) fn blocks(&self, member: MemberId) -> bool {
         self.is_closed || member <= self.last_member
     }
 }
@@ -37,7 +37,7 @@ impl Engine {
 
     /// Continues as the only member of the Raft configuration. No lease has to expire first, because all
     /// other replicas are fenced or gone.
-    pub(super) fn start_generation(&mut self, own: Member, last_member: u64) -> Result<(), GroupError> {
+    pub(super) fn start_generation(&mut self, own: Member, last_member: MemberId) -> Result<(), GroupError> {
         if !self.fence.is_closed {
             return Ok(());
         }

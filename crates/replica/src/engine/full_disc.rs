@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::log::Purpose;
 
 use super::Engine;
+use crate::members::MemberId;
 use crate::wire::encode_disc_full;
 
 /// Ticks between leadership transfer attempts.
@@ -26,12 +27,12 @@ const NOTICE_LIFETIME_TICKS: u64 = 4 * NOTICE_TICKS;
 #[derive(Default)]
 pub(super) struct FullDiscs {
     /// The members whose disks are full, with the tick of their last notice.
-    members: BTreeMap<u64, u64>,
+    members: BTreeMap<MemberId, u64>,
     next_hand_over: u64,
 }
 
 impl FullDiscs {
-    pub(super) fn has(&self, member: u64) -> bool {
+    pub(super) fn has(&self, member: MemberId) -> bool {
         self.members.contains_key(&member)
     }
 
@@ -49,7 +50,7 @@ pub(crate) struct Refusal {
 }
 
 impl Engine {
-    pub(super) fn handle_disc_full(&mut self, member: u64) {
+    pub(super) fn handle_disc_full(&mut self, member: MemberId) {
         self.record_activity();
         self.full_discs.members.insert(member, self.ticks);
     }

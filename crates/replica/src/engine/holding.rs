@@ -19,7 +19,7 @@ impl Engine {
         drop(hold);
         if let Some(request) = request
             && self.member.is_leader()
-            && self.member.leader().0 == request.term
+            && self.member.term() == request.term
         {
             self.snapshot_requests.push((self.member.last_index(), request));
             self.open_requested_snapshots(self.context.shared.applied());

@@ -12,6 +12,7 @@ use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
 use crate::directory::UnpublishedSnapshot;
 use crate::error::GroupError;
 use crate::member::Work;
+use crate::members::MemberId;
 use crate::transfer::ReceivedSnapshot;
 
 /// A snapshot that the Raft library has accepted, but that is not published yet.
@@ -39,11 +40,11 @@ impl Engine {
     /// Passes a completely received snapshot to the Raft library, and installs it if the library accepts it.
     pub(super) fn handle_snapshot(&mut self, arrived: ReceivedSnapshot) -> Result<(), GroupError> {
         let ReceivedSnapshot { mut snapshot, message } = arrived;
-        if message.to != self.base.own {
+        if MemberId(message.to) != self.base.own {
             // Addressed to this node's previous member ID.
             return Ok(());
         }
-        if self.fence.blocks(message.from) {
+        if self.fence.blocks(MemberId(message.from)) {
             return Ok(());
         }
         // These entries precede the snapshot.

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use crate::catch_up::SnapshotOffer;
 use crate::error::TransferError;
 use crate::log_memory::LogMemory;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
 pub trait Links: Send + Sync + 'static {
@@ -19,11 +19,11 @@ pub trait Links: Send + Sync + 'static {
     fn group(&self) -> GroupId;
 
     /// Sends a frame to member `to`. Must not block.
-    fn send(&self, to: u64, frame: Vec<u8>);
+    fn send(&self, to: MemberId, frame: Vec<u8>);
 
     /// Sends a small frame that must not wait behind the frames of [`send`](Self::send), such as a heartbeat.
     /// Must not block. The default suits a transport in which frames do not delay each other.
-    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+    fn send_urgent(&self, to: MemberId, frame: Vec<u8>) {
         self.send(to, frame);
     }
 
@@ -46,7 +46,7 @@ pub trait Links: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason why the snapshot must not be sent now.
-    fn offer_snapshot(&self, _to: u64, _offer: SnapshotOffer) -> Result<(), TransferError> {
+    fn offer_snapshot(&self, _to: MemberId, _offer: SnapshotOffer) -> Result<(), TransferError> {
         Ok(())
     }
 
@@ -54,13 +54,14 @@ pub trait Links: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason for the failure. The whole snapshot is then sent again.
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError>;
+    fn send_part(&self, to: MemberId, part: Vec<u8>) -> Result<(), TransferError>;
 
     /// Whether the member applies all entries committed before this call within the timeout.
-    fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>>;
+    fn has_caught_up(&self, member: MemberId, within: Duration)
+    -> Pin<Box<dyn Future<Output = bool> + Send>>;
 
     /// How long the member has been unreachable, or `None` if it is reachable.
-    fn unreachable_ms(&self, member: u64) -> Option<u64>;
+    fn unreachable_ms(&self, member: MemberId) -> Option<u64>;
 
     /// Describes the damaged replicas that keep the group from having a quorum, and how to continue.
     fn describe_damage(&self) -> Option<String> {

@@ -9,7 +9,7 @@ use raft::eraftpb::EntryType;
 use super::Engine;
 use crate::entry::{Body, encode};
 use crate::error::GroupError;
-use crate::members::{self, MemberChange, Status, VOTERS_MAX};
+use crate::members::{self, MemberChange, MemberId, Status, VOTERS_MAX};
 use crate::voting::{Candidate, SMALL_GROUP_VOTERS, next_change};
 
 /// How long a voter must be silent before another member replaces it.
@@ -22,7 +22,7 @@ impl Engine {
     }
 
     /// The name of a member's node, for log messages.
-    pub(super) fn node_name(&self, member: u64) -> String {
+    pub(super) fn node_name(&self, member: MemberId) -> String {
         members::node_name(self.machine.members.values(), member)
     }
 
@@ -61,11 +61,14 @@ impl Engine {
     }
 
     /// The next unused ID. In the main group, no two members have the same tag in the timestamps of eventual writes.
-    fn next_member_id(&self) -> u64 {
-        let (machine, next) = (&self.machine, self.machine.last_member + 1);
+    fn next_member_id(&self) -> MemberId {
+        let (machine, next) = (&self.machine, self.machine.last_member.next());
         let is_distinct =
-            |id: &u64| machine.members.keys().all(|other| other % MEMBER_TAGS != id % MEMBER_TAGS);
-        (next..next + MEMBER_TAGS).find(|id| machine.group > GroupId(0) || is_distinct(id)).unwrap_or(next)
+            |id: &MemberId| machine.members.keys().all(|other| other.0 % MEMBER_TAGS != id.0 % MEMBER_TAGS);
+        (next.0..next.0 + MEMBER_TAGS)
+            .map(MemberId)
+            .find(|id| machine.group != GroupId::MAIN || is_distinct(id))
+            .unwrap_or(next)
     }
 
     /// Proposes a no-op that confirms the voters have seen the membership change at `changed_at`. Does not
@@ -97,18 +100,18 @@ impl Engine {
     /// The current term and leader. The leader is 0 if there is none or it has been silent for three election
     /// timeouts. Without this limit, a learner would report a dead leader indefinitely, because it never
     /// campaigns.
-    pub(super) fn leader(&self) -> (u64, u64) {
-        let (term, leader) = self.member.leader();
+    pub(super) fn leader(&self) -> (u64, MemberId) {
+        let (term, leader) = (self.member.term(), self.member.leader());
         let silent = self.ticks - self.heard;
         let is_there = leader == self.base.own || silent <= 3 * self.context.timing.election_ticks as u64;
-        (term, if is_there { leader } else { 0 })
+        (term, if is_there { leader } else { MemberId::NONE })
     }
 
     pub(super) fn publish_status(&self, members: Vec<members::Member>) {
-        let leader = Some(self.leader().1).filter(|leader| *leader > 0);
+        let leader = Some(self.leader().1).filter(|leader| *leader != MemberId::NONE);
         let voters = self.member.voters().voters.clone();
         let (last_member, zones) = (self.machine.last_member, self.machine.zones.clone());
-        let enough = if self.machine.group == GroupId(0) { SMALL_GROUP_VOTERS } else { VOTERS_MAX };
+        let enough = if self.machine.group == GroupId::MAIN { SMALL_GROUP_VOTERS } else { VOTERS_MAX };
         let is_fenced = self.fence.is_closed;
         self.context.shared.publish_status(Status {
             members,
@@ -127,10 +130,10 @@ impl Engine {
         if let Some(change) = self.unlogged_change() {
             return Some(change);
         }
-        if self.machine.group > GroupId(0) {
+        if self.machine.group != GroupId::MAIN {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
             // tolerate the loss of any one replica.
-            let may_vote = |number: &u64| {
+            let may_vote = |number: &MemberId| {
                 self.machine.members.get(number).is_some_and(|member| self.context.links.may_vote(member))
             };
             // A promotion that cannot be committed would keep this member from continuing alone.
@@ -146,7 +149,7 @@ impl Engine {
             return None;
         }
         let caught_up = self.member.next_voters();
-        let candidate = |number: &u64| Candidate {
+        let candidate = |number: &MemberId| Candidate {
             number: *number,
             zone: self.machine.zones.get(number).map_or("", String::as_str),
             votes: self.member.voters().voters.contains(number),

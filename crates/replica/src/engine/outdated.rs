@@ -10,6 +10,8 @@ use super::Engine;
 use crate::entry::DecodedEntry;
 use crate::error::GroupError;
 use crate::footprint::Footprint;
+use crate::log_position::LogPosition;
+use crate::members::MemberId;
 use crate::wire::Frame;
 
 impl Engine {
@@ -36,10 +38,10 @@ impl Engine {
     /// A waiting member receives no votes, so it can win only as the sole voter. In the main group that is allowed,
     /// because no other member needs to be running.
     pub(super) fn may_campaign(&self) -> bool {
-        !self.is_waiting || self.group() == GroupId(0)
+        !self.is_waiting || self.group() == GroupId::MAIN
     }
 
-    pub(super) fn footprint(&self, member: u64) -> Footprint {
+    pub(super) fn footprint(&self, member: MemberId) -> Footprint {
         let matched = self.member.min_match_index(|number| number == member);
         // A replica that has just started has not applied its log yet.
         let unapplied = self.member.log().after(self.context.shared.applied());
@@ -50,7 +52,9 @@ impl Engine {
             .filter_map(|(head, _)| (head.proposer.member == member).then_some(head.proposer.start));
         Footprint {
             start: logged.chain(self.machine.last_proposal(member).map(|(start, _)| start)).max(),
-            acknowledged: (1..u64::MAX).contains(&matched).then_some((self.member.leader().0, matched)),
+            acknowledged: (1..u64::MAX)
+                .contains(&matched)
+                .then_some(LogPosition { term: self.member.term(), index: matched }),
             is_from_leader: self.member.is_leader(),
         }
     }
@@ -62,9 +66,9 @@ impl Engine {
         self.fail_if_outdated(
             message.get_msg_type() == MessageType::MsgHeartbeat
                 && message.commit > self.member.last_index()
-                && message.to == self.base.own
-                && message.term >= self.member.leader().0
-                && !self.fence.blocks(message.from),
+                && MemberId(message.to) == self.base.own
+                && message.term >= self.member.term()
+                && !self.fence.blocks(MemberId(message.from)),
         )
     }
 

@@ -7,30 +7,30 @@ use std::time::Duration;
 use super::Engine;
 use crate::entry::{Body, encode};
 use crate::error::GroupError;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::names::{NAME_RELEASE_TIMEOUT, NameChange};
 
 /// The local tick of each member's last message. Ticks that this member missed do not count as silence.
 #[derive(Default)]
 pub(super) struct PeerActivity {
-    heard: BTreeMap<u64, u64>,
+    heard: BTreeMap<MemberId, u64>,
     /// The term in which this member is the leader, and the tick at which that began.
     leads: Option<(u64, u64)>,
 }
 
 impl PeerActivity {
-    pub(super) fn heard(&mut self, member: u64, tick: u64) {
+    pub(super) fn heard(&mut self, member: MemberId, tick: u64) {
         self.heard.insert(member, tick);
     }
 
     /// Forgets the members that have been removed.
-    pub(super) fn retain(&mut self, members: &BTreeMap<u64, Member>) {
+    pub(super) fn retain(&mut self, members: &BTreeMap<MemberId, Member>) {
         self.heard.retain(|member, _| members.contains_key(member));
     }
 
     /// Ticks since the member's last message, counted at most from this leader's election. The previous
     /// leader may have been in contact with it until then.
-    fn silence(&self, member: u64, tick: u64) -> u64 {
+    fn silence(&self, member: MemberId, tick: u64) -> u64 {
         let heard = self.heard.get(&member).copied().unwrap_or(0);
         let leads_since = self.leads.map_or(tick, |(_, since)| since);
         tick.saturating_sub(heard.max(leads_since))
@@ -39,14 +39,14 @@ impl PeerActivity {
 
 impl Engine {
     /// Whether this leader has received nothing from `member` for at least `within`.
-    pub(super) fn is_silent(&self, member: u64, within: Duration) -> bool {
+    pub(super) fn is_silent(&self, member: MemberId, within: Duration) -> bool {
         member != self.base.own
             && self.peer_activity.silence(member, self.ticks) >= self.context.timing.ticks_in(within)
     }
 
     /// On the leader, releases the names of members that have been silent for too long.
     pub(super) fn free_names(&mut self) -> Result<(), GroupError> {
-        let (term, now) = (self.member.leader().0, self.ticks);
+        let (term, now) = (self.member.term(), self.ticks);
         if !self.member.is_leader() {
             self.peer_activity.leads = None;
             return Ok(());
@@ -55,7 +55,7 @@ impl Engine {
             self.peer_activity.leads = Some((term, now));
         }
         let patience = self.context.timing.ticks_in(NAME_RELEASE_TIMEOUT);
-        let is_lost = |member: &u64| {
+        let is_lost = |member: &MemberId| {
             let silence = self.peer_activity.silence(*member, now);
             // Repeat while the member holds names, because a proposal may be lost in a leader change.
             *member != self.base.own && silence >= patience && silence.is_multiple_of(patience)

@@ -3,6 +3,7 @@
 use super::Engine;
 use super::leader_time::LeaderTime;
 use crate::entry::{Entry, encode, split_into_batches};
+use crate::members::MemberId;
 use crate::wire::encode_proposals;
 
 impl Engine {
@@ -12,7 +13,7 @@ impl Engine {
         if self.context.shared.leader() != leader.1 {
             self.publish_status(self.machine.members.values().cloned().collect());
         }
-        if leader.1 == 0 || !self.reads.has_begun() {
+        if leader.1 == MemberId::NONE || !self.reads.has_begun() {
             return;
         }
         let proposals = self.context.shared.proposals.lock();
@@ -60,7 +61,7 @@ impl Engine {
         {
             return true;
         }
-        if std::mem::replace(&mut self.timed_term, self.member.leader().0) != self.member.leader().0 {
+        if std::mem::replace(&mut self.timed_term, self.member.term()) != self.member.term() {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
             // `GroupTime`.
             self.confirm_time();

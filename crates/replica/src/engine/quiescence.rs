@@ -21,6 +21,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Engine;
 use crate::error::GroupError;
+use crate::members::MemberId;
 use crate::wire::{Quiesce, encode_quiesce};
 
 /// Number of election timeouts that a group must be idle before it may sleep.
@@ -40,7 +41,7 @@ pub(super) struct Quiescence {
     /// The tick at which this leader sent its latest offer to sleep. Any activity resets it to `None`.
     offered: Option<u64>,
     /// The members that have accepted this leader's latest offer to sleep.
-    agreed: BTreeSet<u64>,
+    agreed: BTreeSet<MemberId>,
     /// The term and round of the last offer to sleep that this member accepted.
     promised: (u64, u64),
     /// Whether this member still agrees to sleep. Any activity withdraws the agreement.
@@ -72,8 +73,8 @@ impl Engine {
             }
             self.member.announce_committed();
         } else {
-            let leader = self.member.leader().1;
-            if leader > 0 {
+            let leader = self.member.leader();
+            if leader != MemberId::NONE {
                 self.send_quiesce(leader, Quiesce::Wake);
             }
         }
@@ -87,7 +88,7 @@ impl Engine {
             // The leader is awake.
             MessageType::MsgHeartbeat if is_beat => self.quiescence.asleep_since_ms = None,
             MessageType::MsgHeartbeatResponse if is_beat => {
-                return !self.is_asleep() || message.term != self.member.leader().0;
+                return !self.is_asleep() || message.term != self.member.term();
             }
             _ => self.record_activity(),
         }
@@ -96,14 +97,14 @@ impl Engine {
 
     /// Handles a closed or silent connection to a member. Learners ignore it, because the next leader
     /// contacts them.
-    pub(super) fn parted(&mut self, member: u64, silent_ms: u64) -> Result<(), GroupError> {
+    pub(super) fn parted(&mut self, member: MemberId, silent_ms: u64) -> Result<(), GroupError> {
         let voters = &self.member.voters().voters;
         if !voters.contains(&member) || !voters.contains(&self.base.own) {
             return Ok(());
         }
         let slept_ms = self.quiescence.asleep_since_ms.map_or(0, |since_ms| self.now_ms() - since_ms);
         self.record_activity();
-        if member == self.member.leader().1 {
+        if member == self.member.leader() {
             // Replay the ticks as if this member had been awake during the leader's silence.
             let missed = slept_ms.min(silent_ms) / self.context.timing.tick_ms();
             for _ in 0..missed.min(self.context.timing.election_ticks as u64) {
@@ -141,14 +142,14 @@ impl Engine {
     pub(super) fn look_for_leader(&self) {
         let voters = &self.member.voters().voters;
         let is_due = self.ticks.is_multiple_of(self.context.timing.election_ticks as u64);
-        if is_due && self.leader().1 == 0 && !voters.contains(&self.base.own) {
+        if is_due && self.leader().1 == MemberId::NONE && !voters.contains(&self.base.own) {
             voters.iter().for_each(|voter| self.send_quiesce(*voter, Quiesce::Wake));
         }
     }
 
     /// Handles a quiescence message.
-    pub(super) fn handle_quiesce(&mut self, from: u64, term: u64, word: Quiesce) {
-        let is_of_leader = (term, from) == self.member.leader();
+    pub(super) fn handle_quiesce(&mut self, from: MemberId, term: u64, word: Quiesce) {
+        let is_of_leader = term == self.member.term() && from == self.member.leader();
         match word {
             Quiesce::Wake => self.record_activity(),
             Quiesce::Offer(round) if is_of_leader => {
@@ -162,7 +163,7 @@ impl Engine {
             }
             Quiesce::Agree(round) => {
                 let is_present = self.quiescence.offered.is_some() && round == self.quiescence.round;
-                if is_present && term == self.member.leader().0 && !self.is_asleep() {
+                if is_present && term == self.member.term() && !self.is_asleep() {
                     self.quiescence.agreed.insert(from);
                     self.sleep_if_agreed();
                 }
@@ -195,8 +196,8 @@ impl Engine {
         self.quiescence.asleep_since_ms.get_or_insert(now_ms);
     }
 
-    fn send_quiesce(&self, to: u64, word: Quiesce) {
-        if let Ok(frame) = encode_quiesce(to, self.member.leader().0, word) {
+    fn send_quiesce(&self, to: MemberId, word: Quiesce) {
+        if let Ok(frame) = encode_quiesce(to, self.member.term(), word) {
             // Stay in order with the heartbeats: a late one would wake the recipient again.
             self.context.links.send_urgent(to, frame);
         }

@@ -8,25 +8,26 @@
 use super::{Engine, TwoVoters};
 use crate::directory::GroupDirectory;
 use crate::error::GroupError;
-use crate::members::MemberChange;
+use crate::log_position::LogPosition;
+use crate::members::{MemberChange, MemberId};
 use crate::survivors::{LogSummary, Survivors};
 
 impl Engine {
     pub(super) fn summarize_log(&self) -> LogSummary {
         let (log, index) = (self.member.log(), self.member.log().hard().commit);
-        let mut tail: Vec<(u64, u64)> = Vec::new();
+        let mut tail: Vec<LogPosition> = Vec::new();
         // A RAM replica saves only the entries that it has applied.
         for entry in log.after(index).filter(|_| !self.journal.is_in_ram()) {
-            tail.pop_if(|(term, _)| *term == entry.term);
-            tail.push((entry.term, entry.index));
+            tail.pop_if(|last| last.term == entry.term);
+            tail.push(LogPosition::of(entry));
         }
         LogSummary {
             member: self.base.own,
-            committed: (raft::Storage::term(log, index).unwrap_or(0), index),
+            committed: LogPosition { term: raft::Storage::term(log, index).unwrap_or(0), index },
             tail,
             voters: self.member.voters().voters.clone(),
             last_member: self.machine.last_member.max(self.base.own),
-            has_leader: self.leader().1 > 0,
+            has_leader: self.leader().1 != MemberId::NONE,
             is_one_of_two: self.only_other_voter().is_some(),
         }
     }
@@ -84,7 +85,7 @@ impl Engine {
         self.context.shared.store.receipts.note_gap();
         self.force_single_voter(survivors.voter.number)?;
         let before = self.member.voters().learners.clone();
-        let stays = |number: &&u64| survivors.learners.contains(*number);
+        let stays = |number: &&MemberId| survivors.learners.contains(*number);
         for lost in before.iter().filter(|number| !stays(number)) {
             self.member.apply_change(Some(&MemberChange::Remove(*lost)))?;
         }
@@ -95,7 +96,7 @@ impl Engine {
     }
 
     /// Makes `survivor` the only voter in this replica's Raft configuration.
-    pub(super) fn force_single_voter(&mut self, survivor: u64) -> Result<(), GroupError> {
+    pub(super) fn force_single_voter(&mut self, survivor: MemberId) -> Result<(), GroupError> {
         self.two_voters = TwoVoters::default();
         if self.member.voters().is_joint() {
             self.member.apply_change(None)?;
@@ -103,7 +104,7 @@ impl Engine {
         if !self.member.voters().voters.contains(&survivor) {
             self.member.apply_change(Some(&MemberChange::Promote(survivor)))?;
         }
-        let others: Vec<u64> =
+        let others: Vec<MemberId> =
             self.member.voters().voters.iter().copied().filter(|voter| *voter != survivor).collect();
         for other in others {
             self.member.apply_change(Some(&MemberChange::Remove(other)))?;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::Engine;
 use crate::entry::{Proposal, Proposer};
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::wire::{Inquiry, encode_inquiry, encode_resend};
 
 /// How long this member's oldest proposal may stay unanswered before each inquiry.
@@ -20,7 +20,7 @@ const INQUIRE_AFTER_MS: u64 = 1_000;
 #[derive(Default)]
 pub(super) struct Sent {
     /// The term and leader to which the proposals were sent.
-    to: (u64, u64),
+    to: (u64, MemberId),
     /// The highest proposal number sent to that leader.
     pub(super) number: u64,
     /// The number of the oldest unanswered proposal.
@@ -41,7 +41,7 @@ pub(super) struct Accepted {
 
 impl Accepted {
     /// Forgets the members that have been removed.
-    pub(super) fn retain(&mut self, members: &BTreeMap<u64, Member>) {
+    pub(super) fn retain(&mut self, members: &BTreeMap<MemberId, Member>) {
         self.numbers.retain(|proposer, _| members.contains_key(&proposer.member));
     }
 
@@ -55,7 +55,7 @@ impl Engine {
     /// Schedules a resend if the leader has changed, and inquires if the oldest proposal is overdue. Commits
     /// of other members' proposals do not reset the timeout, because they continue even if this member's
     /// proposal was lost.
-    pub(super) fn check_sent(&mut self, leader: (u64, u64), proposer: Proposer, oldest: Option<u64>) {
+    pub(super) fn check_sent(&mut self, leader: (u64, MemberId), proposer: Proposer, oldest: Option<u64>) {
         let now_ms = self.now_ms();
         if oldest != self.sent.oldest {
             (self.sent.oldest, self.sent.since_ms) = (oldest, now_ms);
@@ -118,7 +118,7 @@ impl Engine {
 
     /// The number up to which all of the proposer's proposals are applied or accepted.
     fn accepted_number(&mut self, proposer: Proposer) -> u64 {
-        let term = self.member.leader().0;
+        let term = self.member.term();
         if std::mem::replace(&mut self.accepted.term, term) != term {
             self.accepted.clear();
         }

@@ -12,6 +12,7 @@ use crate::catch_up::{Observation, Obstacle, Shortage, SnapshotOffer};
 use crate::directory::{SnapshotMeta, place};
 use crate::error::{GroupError, TransferError};
 use crate::member::Follower;
+use crate::members::MemberId;
 use crate::retention::Demand;
 use crate::snapshots::{Done, Job, Writing, received_bytes, row_bytes};
 use crate::transfer::SendSnapshotJob;
@@ -56,7 +57,7 @@ impl Engine {
     /// Starts a transfer of the current snapshot, unless earlier ones have just failed. It supersedes any running
     /// transfer to the same member.
     pub(super) fn send_snapshot(&mut self, message: Message) {
-        let to = message.to;
+        let to = MemberId(message.to);
         if !self.catch_ups.begin(to, &self.retention.loss, self.ticks) {
             return self.member.report_snapshot(to, false);
         }
@@ -81,7 +82,7 @@ impl Engine {
         }
     }
 
-    fn finish_transfer(&mut self, to: u64, result: Result<(), TransferError>) {
+    fn finish_transfer(&mut self, to: MemberId, result: Result<(), TransferError>) {
         self.member.report_snapshot(to, result.is_ok());
         let Err(cause) = result else {
             self.catch_ups.record_delivery(to);

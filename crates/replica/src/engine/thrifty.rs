@@ -11,6 +11,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Engine;
 use super::announcing::LINGER_MS;
+use crate::members::MemberId;
 
 /// Maximum size of a frame that may be delayed. Larger frames do not benefit from batching.
 const MAX_DELAYED_FRAME_BYTES: usize = 16 << 10;
@@ -19,7 +20,7 @@ const MAX_DELAYED_FRAME_BYTES: usize = 16 << 10;
 #[derive(Default)]
 pub(super) struct Delayed {
     /// Each frame with its recipient.
-    frames: Vec<(u64, Vec<u8>)>,
+    frames: Vec<(MemberId, Vec<u8>)>,
     due_ms: Option<u64>,
 }
 
@@ -31,19 +32,19 @@ impl Engine {
             && frame.len() <= MAX_DELAYED_FRAME_BYTES
             // Do not delay a frame while a follower's callers may be waiting for its commit index.
             && self.member.committed() > self.announcement.awaited
-            && self.member.is_spare(message.to);
+            && self.member.is_spare(MemberId(message.to));
         if may_wait {
-            self.delayed.frames.push((message.to, frame));
+            self.delayed.frames.push((MemberId(message.to), frame));
             self.delayed.due_ms = self.delayed.due_ms.or_else(|| Some(self.now_ms() + LINGER_MS));
             return;
         }
-        for (to, earlier) in self.delayed.frames.extract_if(.., |(to, _)| *to == message.to) {
+        for (to, earlier) in self.delayed.frames.extract_if(.., |(to, _)| *to == MemberId(message.to)) {
             self.context.links.send(to, earlier);
         }
         if self.is_urgent(message) {
-            self.context.links.send_urgent(message.to, frame);
+            self.context.links.send_urgent(MemberId(message.to), frame);
         } else {
-            self.context.links.send(message.to, frame);
+            self.context.links.send(MemberId(message.to), frame);
         }
     }
 
@@ -54,7 +55,7 @@ impl Engine {
             MessageType::MsgAppend | MessageType::MsgAppendResponse => false,
             // The reply also commits its index on the follower, but only if the entry has arrived.
             MessageType::MsgReadIndexResp => {
-                message.index <= self.member.min_match_index(|member| member == message.to)
+                message.index <= self.member.min_match_index(|member| member == MemberId(message.to))
             }
             _ => true,
         }

@@ -18,18 +18,18 @@ use raft::eraftpb::EntryType;
 use super::Engine;
 use crate::error::GroupError;
 use crate::failover::{Grant, VoterState};
-use crate::members::MemberChange;
+use crate::members::{MemberChange, MemberId};
 
 pub(crate) enum FailoverInput {
     Describe(tokio::sync::oneshot::Sender<VoterState>),
     Granted(Grant),
-    Excluded(BTreeSet<u64>),
+    Excluded(BTreeSet<MemberId>),
 }
 
 #[derive(Default)]
 pub(super) struct TwoVoters {
     /// The voter that this member has demoted, until an applied entry records that.
-    pub(super) unlogged_demotion: Option<u64>,
+    pub(super) unlogged_demotion: Option<MemberId>,
     /// The index of the last membership change, if the last change of the voters has ended this member's time as the
     /// only one. It can return to that state even if the second voter has not confirmed its promotion.
     alone_until: Option<u64>,
@@ -63,7 +63,7 @@ impl Engine {
             is_one_of_two: log.is_one_of_two,
             committed: log.committed,
             voters: log.voters,
-            led_term: self.member.is_leader().then(|| self.member.leader().0),
+            led_term: self.member.is_leader().then(|| self.member.term()),
         }
     }
 
@@ -83,7 +83,7 @@ impl Engine {
     }
 
     /// The other voter, if this member is one of exactly two and no entry in its log can change that.
-    pub(super) fn only_other_voter(&self) -> Option<u64> {
+    pub(super) fn only_other_voter(&self) -> Option<MemberId> {
         let (own, voters) = (self.base.own, self.member.voters());
         let other = match voters.voters[..] {
             [one, other] if one == own => other,
@@ -105,14 +105,18 @@ impl Engine {
     }
 
     /// The only other voter, if it holds no lease and this member could campaign at once.
-    fn silent_other_voter(&self) -> Option<u64> {
+    fn silent_other_voter(&self) -> Option<MemberId> {
         let can_campaign = !self.fence.is_closed && self.member.can_campaign();
         self.only_other_voter()
             .filter(|_| can_campaign && !self.member.is_leader() && !self.has_recent_leader())
     }
 
     /// Takes the other member's vote in memory, so that this member can commit the entry that records the change.
-    fn continue_alone(&mut self, other: u64, change: fn(u64) -> MemberChange) -> Result<(), GroupError> {
+    fn continue_alone(
+        &mut self,
+        other: MemberId,
+        change: fn(MemberId) -> MemberChange,
+    ) -> Result<(), GroupError> {
         debug_assert!(self.member.voters().voters.len() == 2, "only one of two voters continues alone");
         self.member.apply_change(Some(&change(other)))?;
         self.leasing.reset(&self.context.shared.lease, self.now_ms());

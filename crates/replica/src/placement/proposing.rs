@@ -10,7 +10,8 @@ use super::{GroupChange, Placed};
 use crate::entry::{Body, JobStep};
 use crate::failover::Grant;
 use crate::group_storage::{GroupStorage, ReplicaStorage};
-use crate::members::Member;
+use crate::log_position::LogPosition;
+use crate::members::{Member, MemberId};
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 use crate::registry::RegistryChange;
@@ -86,7 +87,7 @@ impl RaftReplica {
         &self,
         group: GroupId,
         generation: u64,
-        last_member: u64,
+        last_member: MemberId,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
         self.change_registry(group, RegistryChange::Fence { generation, last_member })
     }
@@ -101,7 +102,7 @@ impl RaftReplica {
         group: GroupId,
         generation: u64,
         survivor: &Member,
-        others: Vec<u64>,
+        others: Vec<MemberId>,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
         let (member, node) = (survivor.number, survivor.node);
         is_applied(self.propose_group_change(GroupChange::Generation {
@@ -140,7 +141,7 @@ impl RaftReplica {
         &self,
         group: GroupId,
         grant: Grant,
-        floor: (u64, u64),
+        floor: LogPosition,
     ) -> Result<(), StoreError> {
         self.propose_group_change(GroupChange::ReleaseGrant { group, grant, floor }).await.map(drop)
     }

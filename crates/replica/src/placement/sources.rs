@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use super::{Groups, Placed};
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 
 impl Groups {
     /// Runs `change`, and updates the sources of all groups. `members` must not include a node that `change` removes.
     pub(crate) fn tracking_sources<T>(
         &mut self,
-        members: &BTreeMap<u64, Member>,
+        members: &BTreeMap<MemberId, Member>,
         change: impl FnOnce(&mut Self) -> T,
     ) -> T {
         let before = Vec::from_iter(self.placed.iter().map(|(group, placed)| (*group, placed.nodes.clone())));

@@ -2,14 +2,14 @@
 
 use super::*;
 
-fn members(numbers: &[u64]) -> BTreeMap<u64, Member> {
+fn members(numbers: &[u64]) -> BTreeMap<MemberId, Member> {
     let member = |number: &u64| Member {
-        number: *number,
+        number: MemberId(*number),
         node: u128::from(*number) * 10,
         name: format!("n{number}"),
         address: String::new(),
     };
-    numbers.iter().map(|number| (*number, member(number))).collect()
+    numbers.iter().map(|number| (MemberId(*number), member(number))).collect()
 }
 
 /// A RAM group after `changes`. Before them, it has the members 1 and 2, and the first has excluded the second.
@@ -20,7 +20,7 @@ fn after_exclusion(changes: &[RegistryChange]) -> Placed {
         GroupChange::MakeInRam { nodes: vec![10, 20], copies: None },
         registry(RegistryChange::Register(10)),
         registry(RegistryChange::Register(20)),
-        GroupChange::Exclude { group: GroupId(1), member: 2, by: 1 },
+        GroupChange::Exclude { group: GroupId(1), member: MemberId(2), by: MemberId(1) },
     ];
     for change in before.into_iter().chain(changes.iter().copied().map(registry)) {
         groups.change(change, &members(&[])).unwrap();
@@ -31,28 +31,41 @@ fn after_exclusion(changes: &[RegistryChange]) -> Placed {
 #[test]
 fn an_excluded_ram_replica_survives_a_recovery_if_it_is_the_last_one() {
     let placed = after_exclusion(&[
-        RegistryChange::Release { generation: 1, member: 1 },
-        RegistryChange::Fence { generation: 1, last_member: 2 },
-        RegistryChange::Report { generation: 2, member: 2, last_entry: (3, 50) },
+        RegistryChange::Release { generation: 1, member: MemberId(1) },
+        RegistryChange::Fence { generation: 1, last_member: MemberId(2) },
+        RegistryChange::Report {
+            generation: 2,
+            member: MemberId(2),
+            last_entry: LogPosition { term: 3, index: 50 },
+        },
     ]);
-    assert_eq!(placed.registry.first, Some(2));
+    assert_eq!(placed.registry.first, Some(MemberId(2)));
     assert!(placed.excluded.is_empty(), "the next leader would remove the survivor");
 }
 
 #[test]
 fn a_ram_replica_that_continued_alone_is_preferred_to_the_excluded_one() {
     let placed = after_exclusion(&[
-        RegistryChange::Fence { generation: 1, last_member: 2 },
-        RegistryChange::Report { generation: 2, member: 2, last_entry: (3, 60) },
-        RegistryChange::Report { generation: 2, member: 1, last_entry: (4, 51) },
+        RegistryChange::Fence { generation: 1, last_member: MemberId(2) },
+        RegistryChange::Report {
+            generation: 2,
+            member: MemberId(2),
+            last_entry: LogPosition { term: 3, index: 60 },
+        },
+        RegistryChange::Report {
+            generation: 2,
+            member: MemberId(1),
+            last_entry: LogPosition { term: 4, index: 51 },
+        },
     ]);
-    assert_eq!(placed.registry.first, Some(1));
+    assert_eq!(placed.registry.first, Some(MemberId(1)));
 }
 
 #[test]
 fn a_recovery_below_level_13_releases_the_excluded_replicas() {
-    let placed = after_exclusion(&[RegistryChange::FenceAndRelease { generation: 1, last_member: 2 }]);
-    assert_eq!(placed.registry.phase(2), None);
+    let placed =
+        after_exclusion(&[RegistryChange::FenceAndRelease { generation: 1, last_member: MemberId(2) }]);
+    assert_eq!(placed.registry.phase(MemberId(2)), None);
 }
 
 #[test]
@@ -73,9 +86,13 @@ fn nodes_have_one_group_however_they_are_named() {
         Err(StoreError::NoGroup(GroupId(9)))
     );
     let exclude = |member, by| GroupChange::Exclude { group: GroupId(1), member, by };
-    assert_eq!(groups.change(exclude(2, 1), &members(&[])), Ok(GroupId(1)));
-    assert_eq!(groups.change(exclude(1, 2), &members(&[])), Err(StoreError::Closed), "of two one goes on");
-    assert_eq!(groups.change(exclude(1, 3), &members(&[])), Ok(GroupId(1)));
+    assert_eq!(groups.change(exclude(MemberId(2), MemberId(1)), &members(&[])), Ok(GroupId(1)));
+    assert_eq!(
+        groups.change(exclude(MemberId(1), MemberId(2)), &members(&[])),
+        Err(StoreError::Closed),
+        "of two one goes on"
+    );
+    assert_eq!(groups.change(exclude(MemberId(1), MemberId(3)), &members(&[])), Ok(GroupId(1)));
 }
 
 #[test]
@@ -135,23 +152,37 @@ fn a_reinstated_member_returns_to_the_groups_that_have_too_few_replicas() {
 #[test]
 fn one_survivor_at_a_time_starts_a_generation_of_a_disk_group() {
     let (mut groups, all) = (Groups::default(), members(&[2, 3]));
-    let start = |generation, member: u64, other| GroupChange::Generation {
+    let start = |generation, member: MemberId, other| GroupChange::Generation {
         group: GroupId(1),
         generation,
         member,
-        node: u128::from(member) * 10,
+        node: u128::from(member.0) * 10,
         others: vec![other],
     };
     groups.change(GroupChange::Make { nodes: vec![10, 20, 30], copies: None }, &all).unwrap();
-    groups.change(GroupChange::Exclude { group: GroupId(1), member: 2, by: 1 }, &all).unwrap();
-    assert_eq!(groups.change(start(0, 1, 2), &all), Err(StoreError::Cancelled), "its node was removed");
-    assert_eq!(groups.change(start(0, 2, 3), &all), Ok(GroupId(1)));
-    assert_eq!(groups.placed[&GroupId(1)].excluded, BTreeSet::from([3]));
-    assert_eq!(groups.change(start(1, 3, 2), &all), Err(StoreError::Cancelled), "member 2 is not released");
-    let release = RegistryChange::Release { generation: 1, member: 2 };
+    groups
+        .change(GroupChange::Exclude { group: GroupId(1), member: MemberId(2), by: MemberId(1) }, &all)
+        .unwrap();
+    assert_eq!(
+        groups.change(start(0, MemberId(1), MemberId(2)), &all),
+        Err(StoreError::Cancelled),
+        "its node was removed"
+    );
+    assert_eq!(groups.change(start(0, MemberId(2), MemberId(3)), &all), Ok(GroupId(1)));
+    assert_eq!(groups.placed[&GroupId(1)].excluded, BTreeSet::from([MemberId(3)]));
+    assert_eq!(
+        groups.change(start(1, MemberId(3), MemberId(2)), &all),
+        Err(StoreError::Cancelled),
+        "member 2 is not released"
+    );
+    let release = RegistryChange::Release { generation: 1, member: MemberId(2) };
     groups.change(GroupChange::Registry { group: GroupId(1), change: release }, &all).unwrap();
-    assert_eq!(groups.change(start(0, 3, 2), &all), Err(StoreError::Cancelled), "the survey is outdated");
-    assert_eq!(groups.change(start(1, 3, 2), &all), Ok(GroupId(1)));
+    assert_eq!(
+        groups.change(start(0, MemberId(3), MemberId(2)), &all),
+        Err(StoreError::Cancelled),
+        "the survey is outdated"
+    );
+    assert_eq!(groups.change(start(1, MemberId(3), MemberId(2)), &all), Ok(GroupId(1)));
 }
 
 #[test]
@@ -202,11 +233,11 @@ fn a_leave_does_not_change_the_founder_of_a_disk_group() {
 
 #[test]
 fn an_excluded_member_is_kept_while_it_is_the_only_voter() {
-    let placed = Placed { excluded: [1].into(), ..Placed::default() };
-    assert!(!placed.must_replace(1, &[1]));
-    assert!(placed.must_replace(1, &[1, 2]));
-    assert!(placed.must_replace(1, &[2]));
-    assert!(!placed.must_replace(2, &[1, 2]));
+    let placed = Placed { excluded: [MemberId(1)].into(), ..Placed::default() };
+    assert!(!placed.must_replace(MemberId(1), &[MemberId(1)]));
+    assert!(placed.must_replace(MemberId(1), &[MemberId(1), MemberId(2)]));
+    assert!(placed.must_replace(MemberId(1), &[MemberId(2)]));
+    assert!(!placed.must_replace(MemberId(2), &[MemberId(1), MemberId(2)]));
 }
 
 fn change_tracked(groups: &mut Groups, change: GroupChange) {

@@ -8,16 +8,17 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::Storm;
 use crate::entry::Body;
 use crate::failover::{Failover, Grant};
+use crate::members::MemberId;
 use crate::proposals::Answer;
 
 #[derive(Default)]
 pub(super) struct Arbiter {
     /// Whether failovers are exclusions, as in the logs of earlier releases.
     pub(super) excludes: bool,
-    excluded: BTreeSet<u64>,
+    excluded: BTreeSet<MemberId>,
     failover: Failover,
     /// Each member's last grant. The member never learns of its release.
-    granted: BTreeMap<u64, Grant>,
+    granted: BTreeMap<MemberId, Grant>,
     /// By node index: the grant that a leader tries to outlive, the leader's term, and its commit.
     releases: BTreeMap<usize, (Grant, u64, Receiver<Answer>)>,
 }
@@ -27,7 +28,7 @@ impl Storm {
     pub(super) fn survive(&mut self, at: usize, is_certain: bool) {
         let Some(running) = &self.nodes[at].running else { return };
         let (own, state, arbiter) = (self.nodes[at].number, running.engine.voter_state(), &mut self.arbiter);
-        let others: Vec<u64> = state.voters.iter().copied().filter(|voter| *voter != own).collect();
+        let others: Vec<MemberId> = state.voters.iter().copied().filter(|voter| *voter != own).collect();
         if is_certain && others.iter().any(|other| self.present.lock().contains_key(other)) {
             return;
         }

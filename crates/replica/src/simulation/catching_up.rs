@@ -13,6 +13,7 @@ use super::node::{Running, SNAPSHOT_BYTES};
 use super::{Storm, TABLE};
 use crate::catch_up::{Obstacle, Shortage};
 use crate::entry::Body;
+use crate::members::MemberId;
 use crate::snapshots::Job;
 
 const ROW_BYTES: u64 = 1_000;
@@ -25,7 +26,7 @@ impl Storm {
         let mut storm = Self::new(3, Seed::of(name).random(0));
         // The second member is disk-only, and has no snapshot files.
         while !storm.leads(0) {
-            (0..3).for_each(|at| storm.running(at).raft_replica.hand_over(1));
+            (0..3).for_each(|at| storm.running(at).raft_replica.hand_over(MemberId(1)));
             storm.round();
         }
         let roles = storm.cast();
@@ -74,7 +75,7 @@ impl Storm {
         }
     }
 
-    fn failing(&mut self, at: usize) -> BTreeMap<u64, Obstacle> {
+    fn failing(&mut self, at: usize) -> BTreeMap<MemberId, Obstacle> {
         self.running(at).raft_replica.failing_catch_ups()
     }
 
@@ -103,7 +104,8 @@ fn a_slow_follower_takes_bounded_memory_and_catches_up_from_the_journal() {
         assert!(storm.running(leader).engine.member.log().bytes() <= SNAPSHOT_BYTES + 2 * ROW_BYTES);
     }
     let frames = storm.frames.lock().clone();
-    let is_entry = |frame: &&(u64, u64, Vec<u8>)| frame.1 == receiver && frame.2.len() as u64 > ROW_BYTES;
+    let is_entry =
+        |frame: &&(MemberId, MemberId, Vec<u8>)| frame.1 == receiver && frame.2.len() as u64 > ROW_BYTES;
     assert!(frames.iter().filter(is_entry).count() <= 3, "the window holds two entries");
     // The entries in transit are lost, and the leader is not notified.
     storm.frames.lock().clear();
@@ -190,7 +192,7 @@ fn snapshots_grow_rarer_with_the_data_and_a_restart_does_not_load_the_long_log()
             files.entry(name).or_insert_with_key(|name| disc.bytes(name).unwrap().len() as u64);
         }
         let log = storm.running(0).engine.member.log();
-        longest_log = longest_log.max(log.last_entry().1 - log.snapshot_mark().index);
+        longest_log = longest_log.max(log.last_entry().index - log.snapshot_mark().index);
         assert!(log.bytes() <= SNAPSHOT_BYTES);
     }
     assert!(files.values().sum::<u64>() < 2 * ROWS * ROW_BYTES && longest_log > 100, "{files:?}");

@@ -10,6 +10,7 @@ use mnemon_testkit::Seed;
 
 use super::{Storm, TABLE};
 use crate::entry::Body;
+use crate::members::MemberId;
 use crate::proposals::Answer;
 
 const ROW_BYTES: u64 = 1_000;
@@ -65,8 +66,8 @@ fn dropping_a_table_frees_a_full_disc_although_a_larger_table_has_changed() {
     (0..100).for_each(|_| storm.round());
     // The second member is disk-only. It will receive a snapshot.
     storm.nodes[1].crash(Fate::Kept, &storm.present);
-    storm.present.lock().values().for_each(|replica| replica.parted(2, Duration::ZERO));
-    storm.nodes[1].number = 0;
+    storm.present.lock().values().for_each(|replica| replica.parted(MemberId(2), Duration::ZERO));
+    storm.nodes[1].number = MemberId::NONE;
     let absent = std::mem::replace(&mut storm.nodes[1].identity, 99);
     for node in [&storm.nodes[0], &storm.nodes[2]] {
         node.disc.set_capacity(Some(used(&node.disc) + FREE_BYTES));
@@ -84,7 +85,7 @@ fn dropping_a_table_frees_a_full_disc_although_a_larger_table_has_changed() {
         |name: &String| parse_checkpoint_name(name).is_some_and(|(of, _)| of & CheckpointRef::PATCH != 0);
     assert!([0, 2].iter().all(|at| storm.nodes[*at].disc.names().iter().any(is_patch)));
 
-    (storm.nodes[1].identity, storm.nodes[1].number) = (absent, absent);
+    (storm.nodes[1].identity, storm.nodes[1].number) = (absent, MemberId(absent));
     storm.nodes[2].crash(Fate::Lost, &storm.present);
     storm.calm();
     storm.check();

@@ -9,6 +9,7 @@ use mnemon_store::{CommitResult, Replica};
 use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
+use crate::members::MemberId;
 
 /// The node indexes of the leader and the two followers.
 pub(super) type Roles = [usize; 3];
@@ -25,8 +26,8 @@ impl Storm {
     /// Ticks the given members `ticks` times, delivering frames only between the pairs in `reach`. Other
     /// frames stay queued.
     pub(super) fn pass(&mut self, ticks: usize, ticking: &[usize], reach: &[(usize, usize)]) {
-        let numbers: Vec<u64> = self.nodes.iter().map(|node| node.number).collect();
-        let reaches = |from: u64, to: u64| {
+        let numbers: Vec<MemberId> = self.nodes.iter().map(|node| node.number).collect();
+        let reaches = |from: MemberId, to: MemberId| {
             let joins = |(one, other): &(usize, usize)| {
                 [(numbers[*one], numbers[*other]), (numbers[*other], numbers[*one])].contains(&(from, to))
             };
@@ -109,7 +110,8 @@ fn a_lease_begins_with_the_question_however_late_the_answer_is() {
         storm.pass(1, &[leader], &[]);
     }
     let (from, to) = (storm.nodes[leader].number, storm.nodes[other].number);
-    let is_question = |(sender, receiver, _): &(u64, u64, Vec<u8>)| (*sender, *receiver) == (from, to);
+    let is_question =
+        |(sender, receiver, _): &(MemberId, MemberId, Vec<u8>)| (*sender, *receiver) == (from, to);
     loop {
         let question = storm.frames.lock().iter().position(is_question);
         let Some(question) = question else { break };

@@ -22,7 +22,7 @@ use crate::catch_up::SnapshotOffer;
 use crate::directory::{GroupDirectory, Membership};
 use crate::engine::{Engine, Input, Links};
 use crate::error::TransferError;
-use crate::members::Member;
+use crate::members::{Member, MemberId};
 use crate::opening::Setup;
 use crate::proposals::Answer;
 use crate::raft_replica::RaftReplica;
@@ -31,11 +31,11 @@ use crate::timing::Timing;
 
 pub(super) const SNAPSHOT_BYTES: u64 = 8 << 10;
 
-pub(super) type Frames = Arc<Mutex<Vec<(u64, u64, Vec<u8>)>>>;
-pub(super) type Present = Arc<Mutex<HashMap<u64, Arc<RaftReplica>>>>;
+pub(super) type Frames = Arc<Mutex<Vec<(MemberId, MemberId, Vec<u8>)>>>;
+pub(super) type Present = Arc<Mutex<HashMap<MemberId, Arc<RaftReplica>>>>;
 
 pub(super) struct TestLinks {
-    pub(super) from: u64,
+    pub(super) from: MemberId,
     pub(super) frames: Frames,
     pub(super) present: Present,
     /// Whether urgent frames are delivered immediately instead of being queued with the others.
@@ -47,7 +47,7 @@ pub(super) struct TestLinks {
 }
 
 impl TestLinks {
-    fn receiver(&self, member: u64) -> Result<Arc<RaftReplica>, TransferError> {
+    fn receiver(&self, member: MemberId) -> Result<Arc<RaftReplica>, TransferError> {
         self.present
             .lock()
             .get(&member)
@@ -58,14 +58,14 @@ impl TestLinks {
 
 impl Links for TestLinks {
     fn group(&self) -> GroupId {
-        GroupId(0)
+        GroupId::MAIN
     }
 
-    fn send(&self, to: u64, frame: Vec<u8>) {
+    fn send(&self, to: MemberId, frame: Vec<u8>) {
         self.frames.lock().push((self.from, to, frame));
     }
 
-    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+    fn send_urgent(&self, to: MemberId, frame: Vec<u8>) {
         if !self.has_urgent_link.load(Ordering::Relaxed) {
             self.send(to, frame);
         } else if let Some(receiver) = self.present.lock().get(&to) {
@@ -77,22 +77,26 @@ impl Links for TestLinks {
         Some(FormatLevel::NEWEST)
     }
 
-    fn offer_snapshot(&self, to: u64, offer: SnapshotOffer) -> Result<(), TransferError> {
+    fn offer_snapshot(&self, to: MemberId, offer: SnapshotOffer) -> Result<(), TransferError> {
         self.offers.fetch_add(1, Ordering::Relaxed);
         self.receiver(to)?.check_offer(offer).map_err(TransferError::Shortage)
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+    fn send_part(&self, to: MemberId, part: Vec<u8>) -> Result<(), TransferError> {
         self.receiver(to)?
             .receive_part(self.from, &part)
             .map_err(|cause| TransferError::Rejected(cause.to_string()))
     }
 
-    fn has_caught_up(&self, _member: u64, _within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+    fn has_caught_up(
+        &self,
+        _member: MemberId,
+        _within: Duration,
+    ) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         Box::pin(std::future::ready(true))
     }
 
-    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+    fn unreachable_ms(&self, member: MemberId) -> Option<u64> {
         self.receiver(member).is_err().then_some(0)
     }
 
@@ -150,7 +154,7 @@ pub(super) struct Node {
     /// How many members the group began with.
     founders: u64,
     /// Its member ID, or 0 if it is not a member yet.
-    pub(super) number: u64,
+    pub(super) number: MemberId,
     pub(super) disc: FaultyDisc,
     /// The rows of a disk-only replica. Every second node has one.
     trees: Option<MemoryTrees>,
@@ -166,7 +170,7 @@ pub(super) fn uuid(identity: u64) -> [u8; 16] {
 
 pub(super) fn member(identity: u64) -> Member {
     let node = u128::from_be_bytes(mnemon_disc::NodeId::from_random(uuid(identity)).0);
-    Member { number: identity, node, name: format!("n{identity}"), address: String::new() }
+    Member { number: MemberId(identity), node, name: format!("n{identity}"), address: String::new() }
 }
 
 impl Node {
@@ -175,7 +179,7 @@ impl Node {
         Self {
             identity,
             founders,
-            number,
+            number: MemberId(number),
             disc: FaultyDisc::new(),
             trees: identity.is_multiple_of(2).then(MemoryTrees::default),
             running: None,
@@ -194,7 +198,7 @@ impl Node {
         if directory.membership().is_none() {
             if self.identity <= self.founders {
                 let founders: Vec<_> = (1..=self.founders).map(member).collect();
-                directory.found((1, GroupId(0)), self.number, &founders, &store).unwrap();
+                directory.found((1, GroupId::MAIN), self.number, &founders, &store).unwrap();
             } else {
                 directory.join(Membership { cluster: 1, member: self.number }, &[], &store).unwrap();
             }

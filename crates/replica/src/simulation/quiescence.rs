@@ -14,6 +14,7 @@ use super::node::Running;
 use super::{ELECTION_TICKS, Storm, TICK_MS};
 use crate::engine::Engine;
 use crate::entry::Body;
+use crate::members::MemberId;
 use crate::proposals::Answer;
 
 const MEMBERS: usize = 3;
@@ -52,7 +53,7 @@ struct SleepScenario {
 }
 
 impl SleepScenario {
-    fn number(&self, at: usize) -> u64 {
+    fn number(&self, at: usize) -> MemberId {
         self.storm.nodes[at].number
     }
 
@@ -71,7 +72,7 @@ impl SleepScenario {
     /// The next frame that can arrive.
     fn next_frame(&self) -> Option<usize> {
         let victim = self.number(self.victim);
-        let is_cut = |number: u64| self.fault == Fault::CutOff && number == victim;
+        let is_cut = |number: MemberId| self.fault == Fault::CutOff && number == victim;
         self.storm.frames.lock().iter().position(|(from, to, _)| !is_cut(*from) && !is_cut(*to))
     }
 
@@ -196,7 +197,12 @@ impl SleepScenario {
         let leaders: Vec<_> = (0..MEMBERS)
             .map(|at| {
                 let running = self.storm.nodes[at].running.as_ref();
-                running.map(|running| (running.engine.member.leader(), running.engine.is_asleep()))
+                running.map(|running| {
+                    (
+                        (running.engine.member.term(), running.engine.member.leader()),
+                        running.engine.is_asleep(),
+                    )
+                })
             })
             .collect();
         panic!("member {at} is not served, {what}, {:?} of member {}: {leaders:?}", self.fault, self.victim);

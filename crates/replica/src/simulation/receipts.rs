@@ -9,6 +9,7 @@ use mnemon_store::two_phase::TransactionId;
 use mnemon_testkit::Seed;
 
 use super::{ELECTION_TICKS, Storm};
+use crate::members::MemberId;
 use crate::survivors::Survivors;
 
 #[test]
@@ -22,9 +23,9 @@ fn the_receipts_of_a_recovered_replica_do_not_cover_earlier_requests() {
         let voter = running.engine.machine.members[&replica.membership().member].clone();
         if is_new_generation {
             replica.fence();
-            replica.start_generation(voter, 3);
+            replica.start_generation(voter, MemberId(3));
         } else {
-            replica.recover(Survivors { voter, learners: BTreeSet::new(), last_member: 3 });
+            replica.recover(Survivors { voter, learners: BTreeSet::new(), last_member: MemberId(3) });
         }
         running.inbox.try_iter().try_for_each(|input| running.engine.take(input)).unwrap();
         let request = RequestId { message: TransactionId { coordinator: 7, number: 1 }, slot: 1, call: 0 };

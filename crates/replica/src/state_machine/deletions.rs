@@ -21,7 +21,7 @@ impl StateMachine {
 
     /// Keeps the rows of the reserved placeholders, because this log may have lost the entries that opened them.
     pub(crate) fn spare_reserved_rows(&mut self) {
-        if self.group == GroupId(0) {
+        if self.group == GroupId::MAIN {
             Arc::make_mut(&mut self.deletions).recover(self.reserved.keys().copied().collect());
         }
     }

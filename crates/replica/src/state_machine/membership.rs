@@ -8,12 +8,12 @@ use mnemon_store::{GroupId, SchemaChange, StoreError, TableId};
 use super::{Effects, StateMachine, WriteLock};
 use crate::entry::Proposer;
 use crate::losses::{LossCause, LossChange};
-use crate::members::MemberChange;
+use crate::members::{MemberChange, MemberId};
 use crate::placement::Groups;
 
 impl StateMachine {
     /// Releases the reservations, write locks, global names and jobs of a member that has restarted or was removed.
-    pub(super) fn release_all(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
+    pub(super) fn release_all(&mut self, to: &Effects<'_>, member: MemberId) -> Result<(), StoreError> {
         let ended: Vec<TableId> = self
             .reserved
             .iter()
@@ -60,7 +60,7 @@ impl StateMachine {
                 }
             }
             // A data group demotes only a member that is gone or is about to stop.
-            MemberChange::Demote(gone) if self.group > GroupId(0) => self.release_all(to, *gone)?,
+            MemberChange::Demote(gone) if self.group != GroupId::MAIN => self.release_all(to, *gone)?,
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;

@@ -2,15 +2,16 @@
 
 use super::StateMachine;
 use crate::entry::ProposalHead;
+use crate::members::MemberId;
 
 impl StateMachine {
     /// The number of the last applied proposal from the member's run with this start number, or 0.
-    pub(crate) fn last_proposal_number(&self, member: u64, start: u64) -> u64 {
+    pub(crate) fn last_proposal_number(&self, member: MemberId, start: u64) -> u64 {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
 
     /// The start number and the number of the member's last applied proposal.
-    pub(crate) fn last_proposal(&self, member: u64) -> Option<(u64, u64)> {
+    pub(crate) fn last_proposal(&self, member: MemberId) -> Option<(u64, u64)> {
         self.applied.get(&member).copied()
     }
 
@@ -54,20 +55,24 @@ mod tests {
 
     #[test]
     fn a_proposal_of_a_forgotten_member_is_not_applied_again() {
-        let member =
-            |number| Member { number, node: number.into(), name: String::new(), address: String::new() };
+        let member = |number: MemberId| Member {
+            number,
+            node: number.0.into(),
+            name: String::new(),
+            address: String::new(),
+        };
         let first_of = |member| ProposalHead {
             proposer: Proposer { member, start: 1 },
             number: 1,
             made_at: 0,
             pipeline: None,
         };
-        let mut machine = StateMachine::with_members(GroupId(1), &[member(1), member(2)]);
-        assert!(machine.is_next(&first_of(2)));
-        machine.members.remove(&2);
+        let mut machine = StateMachine::with_members(GroupId(1), &[member(MemberId(1)), member(MemberId(2))]);
+        assert!(machine.is_next(&first_of(MemberId(2))));
+        machine.members.remove(&MemberId(2));
         machine.forget_removed();
-        assert_eq!(machine.last_proposal(2), None);
-        assert!(!machine.is_next(&first_of(2)));
-        assert!(machine.is_next(&first_of(1)));
+        assert_eq!(machine.last_proposal(MemberId(2)), None);
+        assert!(!machine.is_next(&first_of(MemberId(2))));
+        assert!(machine.is_next(&first_of(MemberId(1))));
     }
 }

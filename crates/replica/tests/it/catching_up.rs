@@ -1,5 +1,6 @@
 //! A member of a RAM group that catches up by a snapshot.
 
+use mnemon_replica::MemberId;
 use mnemon_store::{Fence, GuardedChange, Replica};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, TermRef};
@@ -20,9 +21,9 @@ fn snapshots_needed() -> usize {
     // Ignore errors, because a write may be refused during an election.
     let write = || (0..WRITES).for_each(|_| drop(runtime.block_on(table.write(record.as_ref()))));
     let held = group.hold_snapshots();
-    group.cut_off(3);
+    group.cut_off(MemberId(3));
     write();
-    group.cut_off(0);
+    group.cut_off(MemberId::NONE);
     wait_until(|| group.snapshots_sent() > 0, || "no snapshot is sent".to_owned());
     write();
     drop(held);
@@ -52,13 +53,13 @@ fn a_snapshot_lifts_a_fence_that_was_lifted_while_the_member_was_cut_off() {
     group.assert_equal();
     assert!(is_locked());
 
-    group.cut_off(3);
+    group.cut_off(MemberId(3));
     change(GuardedChange::Unfence { table: table.id(), fence: 1 });
     let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
     for _ in 0..2 * WRITES {
         wait_until(|| runtime.block_on(table.write(record.as_ref())).is_ok(), || "no write".to_owned());
     }
-    group.cut_off(0);
+    group.cut_off(MemberId::NONE);
     group.assert_equal();
     assert!(group.snapshots_sent() > 0 && !is_locked());
 }

@@ -8,7 +8,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use mnemon_disc::testing::FaultyDisc;
-use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing, TransferError};
+use mnemon_replica::{GroupDirectory, Links, Member, MemberId, RaftReplica, Setup, Timing, TransferError};
 use mnemon_store::{Clock, GroupId, Replica, Store, StoreConfig, SystemClock};
 use mnemon_table::Catalog;
 use mnemon_testkit::TableState;
@@ -31,15 +31,15 @@ struct Network {
 
 /// One member's outgoing links.
 struct TestLinks {
-    from: u64,
+    from: MemberId,
     network: Arc<Network>,
 }
 
 impl TestLinks {
-    fn reach(&self, to: u64) -> Option<Arc<RaftReplica>> {
+    fn reach(&self, to: MemberId) -> Option<Arc<RaftReplica>> {
         let cut_off = self.network.cut_off.load(Ordering::SeqCst);
-        let member = self.network.members[to as usize - 1].get().and_then(Weak::upgrade);
-        member.filter(|_| cut_off != self.from && cut_off != to)
+        let member = self.network.members[to.0 as usize - 1].get().and_then(Weak::upgrade);
+        member.filter(|_| cut_off != self.from.0 && cut_off != to.0)
     }
 }
 
@@ -48,24 +48,28 @@ impl Links for TestLinks {
         GroupId::MAIN
     }
 
-    fn send(&self, to: u64, frame: Vec<u8>) {
+    fn send(&self, to: MemberId, frame: Vec<u8>) {
         if let Some(member) = self.reach(to) {
             member.receive(self.from, &frame);
         }
     }
 
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), TransferError> {
+    fn send_part(&self, to: MemberId, part: Vec<u8>) -> Result<(), TransferError> {
         let member = self.reach(to).ok_or_else(|| TransferError::Link("it is cut off".to_owned()))?;
         self.network.snapshot_senders.lock().insert(std::thread::current().id());
         drop(self.network.snapshot_gate.lock());
         member.receive_part(self.from, &part).map_err(|cause| TransferError::Rejected(cause.to_string()))
     }
 
-    fn has_caught_up(&self, _member: u64, _within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {
+    fn has_caught_up(
+        &self,
+        _member: MemberId,
+        _within: Duration,
+    ) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         Box::pin(std::future::ready(true))
     }
 
-    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+    fn unreachable_ms(&self, member: MemberId) -> Option<u64> {
         self.reach(member).is_none().then_some(0)
     }
 
@@ -73,15 +77,20 @@ impl Links for TestLinks {
 }
 
 fn member(number: u64) -> Member {
-    Member { number, node: u128::from(number), name: format!("n{number}"), address: String::new() }
+    Member {
+        number: MemberId(number),
+        node: u128::from(number),
+        name: format!("n{number}"),
+        address: String::new(),
+    }
 }
 
 /// Starts replica `number` of a group that is founded by `MEMBERS`.
 fn start(network: &Arc<Network>, in_ram: bool, config: StoreConfig, number: u64) -> Arc<RaftReplica> {
     let store = Store::new(config);
     let mut directory = GroupDirectory::on(Arc::new(FaultyDisc::new()), || [number as u8; 16]).unwrap();
-    directory.found((1, GroupId(0)), number, &MEMBERS.map(member), &store).unwrap();
-    let links = Arc::new(TestLinks { from: number, network: network.clone() });
+    directory.found((1, GroupId::MAIN), MemberId(number), &MEMBERS.map(member), &store).unwrap();
+    let links = Arc::new(TestLinks { from: MemberId(number), network: network.clone() });
     let timing = Timing { tick: Duration::from_millis(5), snapshot_bytes: 64 << 10, ..Timing::default() };
     let opening =
         RaftReplica::open(directory, Setup { store, links, watcher: None, clock: None, timing, in_ram })
@@ -121,8 +130,8 @@ impl Group {
     }
 
     /// Cuts a member off from the others. 0 reconnects all.
-    pub(crate) fn cut_off(&self, member: u64) {
-        self.network.cut_off.store(member, Ordering::SeqCst);
+    pub(crate) fn cut_off(&self, member: MemberId) {
+        self.network.cut_off.store(member.0, Ordering::SeqCst);
     }
 
     /// Blocks snapshot transfers until the returned guard is dropped.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use mnemon_replica::MemberId;
 use mnemon_store::Kind;
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
@@ -105,7 +106,7 @@ fn run_on(group: &Group, seed: &Seed, disturb: impl Fn(&Group, u64) -> bool + Sy
         ended.store(true, Ordering::SeqCst);
         clerks.into_iter().for_each(|clerk| clerk.expect("see the panic above"));
     });
-    group.cut_off(0);
+    group.cut_off(MemberId::NONE);
     assert!(done.load(Ordering::SeqCst) >= TRANSFERS);
     group.assert_equal();
     assert_eq!(runtime().block_on(sum(table)), ACCOUNTS as i64 * BALANCE);
@@ -123,7 +124,7 @@ fn transactions_hold_while_leadership_moves() {
         move |group, done| {
             leaders.lock().extend(group.copies[0].leader());
             let next = MEMBERS[(done / 10) as usize % MEMBERS.len()];
-            group.copies.iter().for_each(|copy| copy.hand_over(next));
+            group.copies.iter().for_each(|copy| copy.hand_over(MemberId(next)));
             leaders.lock().len() > 1
         }
     });
@@ -139,11 +140,11 @@ fn transactions_hold_while_one_leader_after_another_is_cut_off() {
                 && let Some(leader) = group.copies[0].leader()
             {
                 group.cut_off(leader);
-                let others = || group.copies.iter().zip(MEMBERS).filter(|(_, member)| *member != leader);
+                let others = || group.copies.iter().zip(MEMBERS).filter(|(_, member)| *member != leader.0);
                 let successor =
                     || others().filter_map(|(copy, _)| copy.leader()).find(|known| *known != leader);
                 wait_until(|| successor().is_some(), || format!("no follower on {leader}"));
-                group.cut_off(0);
+                group.cut_off(MemberId::NONE);
                 cuts.fetch_add(1, Ordering::SeqCst);
             }
             cuts.load(Ordering::SeqCst) == CUTS

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_links::{BoxFuture, Handler, Links, LinksConfig, NodeId, Peer};
-use mnemon_replica::{Links as _, Member};
+use mnemon_replica::{Links as _, Member, MemberId};
 use mnemon_store::GroupId;
 use tokio::time::{Instant, interval};
 
@@ -48,7 +48,7 @@ impl TestCluster {
             let config = LinksConfig { listen, node: NodeId(node), name: name.clone(), secret: None };
             let links = Links::bind(config).await.unwrap();
             let address = links.local_addr().to_string();
-            members.push(Member { number: node as u64, node, name, address });
+            members.push(Member { number: MemberId(node as u64), node, name, address });
             let peers = Arc::new(Peers::new(links, NodeId(node), None));
             peers.links().serve(Arc::new(GossipHandler(Arc::downgrade(&peers))));
             all.push(peers);

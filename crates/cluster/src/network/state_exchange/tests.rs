@@ -4,7 +4,7 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mnemon_links::{BoxFuture, Handler, Links, LinksConfig};
-use mnemon_replica::{Links as _, Member};
+use mnemon_replica::{Links as _, Member, MemberId};
 use mnemon_store::GroupId;
 
 use super::*;
@@ -55,7 +55,7 @@ async fn start(node: u128, losses: usize) -> Arc<Peers> {
 
 fn set_members(all: &[&Arc<Peers>]) {
     let member = |peers: &&Arc<Peers>| Member {
-        number: peers.own().0 as u64,
+        number: MemberId(peers.own().0 as u64),
         node: peers.own().0,
         name: peers.own().to_string(),
         address: peers.links().local_addr().to_string(),

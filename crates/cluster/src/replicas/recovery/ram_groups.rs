@@ -9,8 +9,8 @@ use std::time::Duration;
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
 use mnemon_replica::{
-    GroupDirectory, LossCause, Member, Membership, Placed, RaftReplica, RegistryChange, ReplicaPhase,
-    ReplicaRegistry, Status,
+    GroupDirectory, LossCause, Member, MemberId, Membership, Placed, RaftReplica, RegistryChange,
+    ReplicaPhase, ReplicaRegistry, Status,
 };
 use mnemon_store::{Group, GroupId, Replica as _};
 
@@ -52,7 +52,7 @@ async fn until_applied(replica: &RaftReplica, index: u64) -> Result<(), String> 
 }
 
 /// Whether the main group has lost the registration of a member, which only its forced recovery can cause.
-async fn is_unknown(main: &RaftReplica, group: GroupId, member: u64) -> Result<bool, String> {
+async fn is_unknown(main: &RaftReplica, group: GroupId, member: MemberId) -> Result<bool, String> {
     let is_ahead =
         || main.groups().borrow().get(&group).is_some_and(|placed| member > placed.registry.last_member);
     if is_ahead() {
@@ -90,7 +90,7 @@ impl GroupController {
             copy.member.fence();
             until_fenced(&copy.member, true).await?;
             let (generation, last_entry) = (registry.generation, copy.member.last_entry());
-            if last_entry.1 == 0 {
+            if last_entry.index == 0 {
                 // The replica's log is empty, so delete the replica instead of reporting its position.
                 return self.end(&copy).await;
             }
@@ -116,7 +116,7 @@ impl GroupController {
                 group = group.0,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
-            let (_, last_index) = copy.member.last_entry();
+            let last_index = copy.member.last_entry().index;
             copy.member.start_generation(own, registry.fenced_up_to);
             until_fenced(&copy.member, false).await?;
             // A replica that was lagging lacks the tables that were created in the meantime.
@@ -132,7 +132,7 @@ impl GroupController {
     }
 
     /// A node of the cluster as a member of a group.
-    pub(crate) fn as_member(&self, number: u64, node: u128) -> Option<Member> {
+    pub(crate) fn as_member(&self, number: MemberId, node: u128) -> Option<Member> {
         let known = self.copies.members().into_iter().find(|member| member.node == node)?;
         Some(Member { number, ..known })
     }

@@ -9,7 +9,7 @@
 use std::sync::atomic::Ordering;
 
 use mnemon_disc::{random_uuid, volume};
-use mnemon_replica::{GroupDirectory, Placed, RaftReplica};
+use mnemon_replica::{GroupDirectory, MemberId, Placed, RaftReplica};
 use mnemon_store::{GroupId, Replica as _};
 
 use crate::membership::joining::blocking;
@@ -101,7 +101,7 @@ impl GroupController {
         let path = self.copies.learner_directory(group);
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
         debug_assert!(directory.membership().is_none(), "a learner would use its member ID again");
-        let member = self.as_member(0, own).ok_or("this node is not in the cluster")?;
+        let member = self.as_member(MemberId::NONE, own).ok_or("this node is not in the cluster")?;
         let (store, clock) = self.new_store(group, placed);
         self.join(&mut directory, &store, group, placed, member).await?;
         self.open(group, directory, (store, clock), true).await.map(drop)

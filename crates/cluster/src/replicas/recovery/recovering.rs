@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mnemon_api::{Failure, Recovery, Survivor};
 use mnemon_links::{NodeId, Reachability};
-use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
+use mnemon_replica::{LogSummary, Member, MemberId, RaftReplica, Status, Survivors};
 use mnemon_store::{GroupId, Replica as _};
 use tokio::time::{sleep, timeout};
 
@@ -42,7 +42,10 @@ impl ClusterStatus {
         let describe = |(member, holding): (&Member, &Option<Holding>)| Survivor {
             name: member.name.clone(),
             is_this: member.node == self.peers.own().0,
-            last_entry: holding.as_ref().map(|holding| holding.log().map_or((0, 0), LogSummary::last_entry)),
+            last_entry: holding.as_ref().map(|holding| {
+                let last = holding.log().map(LogSummary::last_entry).unwrap_or_default();
+                (last.term, last.index)
+            }),
         };
         Ok(Recovery { members: known.iter().zip(&holdings).map(describe).collect(), without_copy })
     }
@@ -139,7 +142,11 @@ impl ClusterStatus {
         Ok(Survivors {
             voter: voter.clone(),
             learners: survivors.iter().map(|(of, _)| of.number).filter(|of| *of != voter.number).collect(),
-            last_member: survivors.iter().map(|(_, holding)| holding.last_member()).max().unwrap_or(0),
+            last_member: survivors
+                .iter()
+                .map(|(_, holding)| holding.last_member())
+                .max()
+                .unwrap_or(MemberId::NONE),
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mnemon_links::NodeId;
-use mnemon_replica::{LogSummary, Member};
+use mnemon_replica::{LogSummary, Member, MemberId};
 use mnemon_store::GroupId;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,10 +35,10 @@ impl Holding {
     }
 
     /// The highest member ID that the node knows.
-    pub(crate) fn last_member(&self) -> u64 {
+    pub(crate) fn last_member(&self) -> MemberId {
         match self {
             Self::Replica(log) | Self::RamLearner(log) => log.last_member,
-            Self::Nothing { member, .. } => member.unwrap_or(0),
+            Self::Nothing { member, .. } => member.unwrap_or(MemberId::NONE),
         }
     }
 }

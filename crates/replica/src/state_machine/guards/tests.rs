@@ -8,13 +8,13 @@ use mnemon_store::{
 
 use super::*;
 use crate::entry::{Body, DecodedBody, DecodedEntry, JobStep, Proposal, ProposalHead};
-use crate::members::MemberChange;
+use crate::members::{MemberChange, MemberId};
 use crate::placement::GroupChange;
 use crate::proposals::Answer;
 use crate::shared::Shared;
 
-const MOVER: Proposer = Proposer { member: 1, start: 1 };
-const OTHER: Proposer = Proposer { member: 2, start: 1 };
+const MOVER: Proposer = Proposer { member: MemberId(1), start: 1 };
+const OTHER: Proposer = Proposer { member: MemberId(2), start: 1 };
 const DECIDING: Fence = Fence { id: 7, placeholder: None };
 const DEPENDENT: Fence = Fence { id: 7, placeholder: Some(TableId::of_group(GroupId::MAIN, 300)) };
 
@@ -35,7 +35,7 @@ impl Group {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
         let mut group = Self {
             machine: StateMachine::with_members(GroupId(1), &[]),
-            shared: Shared::new(store, 9),
+            shared: Shared::new(store, MemberId(9)),
             index: 0,
         };
         let table = group.create_database();
@@ -145,7 +145,8 @@ fn a_snapshot_distinguishes_replacements_from_a_drop_and_a_new_table() {
         table
     };
     let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
-    let mut group = Group { machine: StateMachine::default(), shared: Shared::new(store, 9), index: 0 };
+    let mut group =
+        Group { machine: StateMachine::default(), shared: Shared::new(store, MemberId(9)), index: 0 };
     let first = group.create_database();
     let before = group.machine.clone();
     let second = replace(&mut group, first);

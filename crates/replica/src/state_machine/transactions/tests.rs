@@ -7,6 +7,7 @@ use mnemon_store::{
 
 use super::*;
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, SCHEMA_PIPELINE, decode, encode};
+use crate::members::MemberId;
 use crate::proposals::Answer;
 use crate::shared::Shared;
 
@@ -51,7 +52,7 @@ struct Group {
 
 impl Group {
     fn new() -> Self {
-        let shared = Shared::new(Store::new(StoreConfig::new(Box::new(ManualClock::at(1)))), 9);
+        let shared = Shared::new(Store::new(StoreConfig::new(Box::new(ManualClock::at(1)))), MemberId(9));
         let mut group = Self {
             machine: StateMachine::with_members(GroupId(1), &[]),
             shared,
