@@ -74,6 +74,10 @@ impl Tasks {
         for workers in workers {
             let mut tasks = std::mem::take(&mut workers.0.lock().tasks);
             tasks.shutdown().await;
+            debug_assert!(
+                workers.0.lock().tasks.is_empty(),
+                "a worker was started after the tasks had stopped"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The list of the cluster's long-running tasks. `supervision.rs` runs each as a process.
 //!
-//! Invariant: a task keeps no state that it cannot rebuild, because it may be restarted at any time.
+//! A task keeps no state that it cannot rebuild, because it may be restarted at any time.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -28,6 +28,10 @@ impl RaftReplica {
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
     pub async fn set_default_copies(&self, placement: String) -> Result<(), StoreError> {
+        debug_assert!(
+            self.shared.status.borrow().level >= mnemon_control::FormatLevel::SAFE_DEFAULTS,
+            "`DefaultCopies` is proposed before its format level is committed"
+        );
         self.propose_and_wait(&Body::DefaultCopies(placement)).await
     }
 }

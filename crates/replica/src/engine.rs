@@ -342,6 +342,10 @@ impl Engine {
                     return self.member.answer_read(*message);
                 }
                 let is_read_reply = message.get_msg_type() == MessageType::MsgReadIndexResp;
+                debug_assert!(
+                    !self.is_asleep() || message.get_msg_type() == MessageType::MsgHeartbeatResponse,
+                    "a sleeping member processes a message"
+                );
                 self.member.step(*message);
                 if (is_word || is_read_reply) && from == self.member.leader() {
                     self.follow_time(time_ms);
@@ -376,6 +380,7 @@ impl Engine {
         self.context.shared.measure(&self.member);
         self.check_catch_ups();
         if self.member.is_leader() {
+            debug_assert!(!self.has_lost_accepted(), "an accepted proposal was dropped and is not resent");
             self.heard = self.ticks;
             if let Some(clock) = &self.context.clock {
                 clock.lead();
@@ -527,6 +532,10 @@ impl Engine {
     }
 
     fn send(&mut self, messages: Vec<Message>) {
+        debug_assert!(
+            self.member.is_leader() || !self.context.shared.lease.is_granted(),
+            "a former leader sends messages before it has ended its lease"
+        );
         let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
         for mut message in messages {
             self.large_appends.strip_repeated(&mut message);

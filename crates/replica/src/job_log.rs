@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_control::{AttemptId, Deletions, GarbageLog, JobChange, JobLog, JobReply, Jobs};
+use mnemon_control::{AttemptId, Deletions, FormatLevel, GarbageLog, JobChange, JobLog, JobReply, Jobs};
 use mnemon_store::{CommitResult, NewTable, StoreError, TableId};
 use tokio::sync::watch;
 
@@ -44,6 +44,10 @@ impl GarbageLog for RaftReplica {
     }
 
     fn report_collected(&self, placeholders: Vec<TableId>) -> CommitResult<Result<(), StoreError>> {
+        debug_assert!(
+            self.shared.status.borrow().level >= FormatLevel::SAFE_DEFAULTS,
+            "`Collected` is proposed before its format level is committed"
+        );
         CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Collected(placeholders))))
     }
 }

@@ -46,6 +46,16 @@ impl Lease {
         now_ms < self.until_ms.load(Ordering::SeqCst)
     }
 
+    /// Whether a lease was granted and not ended. It may have expired.
+    pub(crate) fn is_granted(&self) -> bool {
+        self.until_ms.load(Ordering::SeqCst) > 0
+    }
+
+    /// The index that a replica must have applied to serve reads under the lease.
+    pub(crate) fn committed(&self) -> u64 {
+        self.committed.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn set_committed(&self, index: u64) {
         self.committed.store(index, Ordering::SeqCst);
     }

@@ -370,6 +370,10 @@ impl StateMachine {
         let garbage = self.garbage_of(to.store, change);
         to.store.change_schema(change)?;
         if let Some(garbage) = garbage {
+            debug_assert!(
+                to.store.copy(garbage.placeholder).is_err(),
+                "the rows of an existing placeholder are garbage"
+            );
             Arc::make_mut(&mut self.deletions).record(garbage, self.level);
         }
         match change {

@@ -62,6 +62,10 @@ impl Engine {
             self.context.shared.stall.set_working(true);
         }
         let Some(last) = last else { return Ok(()) };
+        debug_assert!(
+            !self.context.shared.lease.is_granted() || last <= self.context.shared.lease.committed(),
+            "a write is acknowledged before the lease has recorded its commit index"
+        );
         self.check_proposed()?;
         self.member.applied(last);
         self.has_committed = self.member.is_leader();

@@ -4,8 +4,7 @@
 //! Waking a sleeping CPU takes longer than the rest of a RAM commit. Erlang's schedulers busy-wait for the
 //! same reason.
 //!
-//! Invariants: other tasks and threads can run during polling, and a group with little traffic or a slow
-//! network does not poll.
+//! Polling yields to other tasks and threads. A group with little traffic or a slow network does not poll.
 
 use std::time::{Duration, Instant};
 

@@ -4,8 +4,8 @@
 //! that received them, and it handles short work. The thread runs the ticks and everything that may block:
 //! schema and membership changes, snapshots, and long commits.
 //!
-//! Invariants: the task never blocks on the engine's lock, and frames reach the engine in order, whether the
-//! task or the thread takes them.
+//! The task never blocks on the engine's lock: if the lock is taken, it leaves the work to the thread. Both take
+//! frames from one queue while they hold that lock, so the frames reach the engine in order.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -116,6 +116,16 @@ impl Engine {
         }
     }
 
+    /// Whether this leader counts a proposal as accepted that it has not applied, although nothing is left to apply.
+    pub(super) fn has_lost_accepted(&self) -> bool {
+        let is_drained = self.waiting.is_empty() && self.context.shared.applied() == self.member.last_index();
+        // The proposals of a forgotten member, and of a run before a restart, are skipped on purpose.
+        let is_lost = |(proposer, number): (&Proposer, &u64)| {
+            self.machine.last_proposal(proposer.member).is_some_and(|last| last < (proposer.start, *number))
+        };
+        is_drained && self.accepted.term == self.member.term() && self.accepted.numbers.iter().any(is_lost)
+    }
+
     /// The number up to which all of the proposer's proposals are applied or accepted.
     fn accepted_number(&mut self, proposer: Proposer) -> u64 {
         let term = self.member.term();

@@ -201,6 +201,10 @@ impl Engine {
     /// Publishes a finished snapshot. On a full disk, it is discarded, so that a later and smaller one can fit.
     fn publish_snapshot(&mut self) -> Result<(), GroupError> {
         let SnapshotState::Written(from, snapshot) = &self.writing else { return Ok(()) };
+        debug_assert!(
+            !self.machine.quarantine.is_active(),
+            "a snapshot replaces the files of a damaged table"
+        );
         if !self.journal.is_durable(*from) {
             return Ok(());
         }

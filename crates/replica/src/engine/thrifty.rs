@@ -5,7 +5,8 @@
 //! wake-up instead of dozens. The most advanced followers are served immediately, so a stalled one is
 //! replaced as soon as another has caught up.
 //!
-//! Invariant: frames to one follower stay in order, except that urgent frames may overtake the others.
+//! A frame that is sent immediately first flushes the delayed frames of its follower. Frames to one follower
+//! therefore stay in order, except that urgent frames may overtake the others.
 
 use raft::eraftpb::{Message, MessageType};
 

@@ -27,6 +27,10 @@ impl StateMachine {
             for change in unfence.into_iter().chain(reservation.map(GuardedChange::Revoke)) {
                 self.change_guarded(to, index, change, by)?;
             }
+            debug_assert!(
+                reservation.is_none_or(|table| !self.reserved.contains_key(&table)),
+                "an attempt has ended, but its reservation can still be opened"
+            );
         }
         note(to.jobs, &self.jobs);
         Ok(reply)
