@@ -5,10 +5,10 @@
 //! [`DirectoryWriter`] at a time applies a change to a copy, and publishes that. Nothing here proposes an entry to a
 //! replicated log.
 //!
-//! Invariants:
-//! - A table in a data group is visible only on nodes where its placeholder is open. A node without a replica reports
-//!   which nodes have one, and never presents an empty table.
-//! - A directory can be stale, so it replaces no check of a fence, an epoch or a lease.
+//! A directory can be stale, so it replaces no check of a fence, an epoch or a lease.
+//!
+//! Invariant: a table in a data group is visible only on nodes where its placeholder is open. A node without a replica
+//! reports which nodes have one, and never presents an empty table.
 
 mod encoding;
 mod eventual;

@@ -92,6 +92,10 @@ async fn refresh_while_watched(cache: Arc<Mutex<InfoCache>>, mut table: Arc<Tabl
 /// Returns the table's watch. If there is none, unregisters the task, so that the next watch starts a new one.
 fn continue_or_finish(cache: &Mutex<InfoCache>) -> Option<Arc<InfoWatch>> {
     let mut cache = cache.lock();
+    debug_assert!(
+        cache.task.as_ref().map(JoinHandle::id) == tokio::task::try_id(),
+        "a table has one refresh task"
+    );
     let watch = cache.watch.upgrade();
     if watch.is_none() {
         cache.task = None;

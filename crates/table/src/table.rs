@@ -1,7 +1,8 @@
 //! The table handle, which follows the rows when they move.
 //!
-//! Invariants: reaching the rows of a table that never moved costs one load and one branch. A caller that
-//! resolved the rows before a move reads their final state and can no longer write.
+//! Reaching the rows of a table that never moved costs one load and one branch.
+//!
+//! Invariant: a caller that resolved the rows before a move reads their final state and can no longer write.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};

@@ -1,6 +1,6 @@
 //! The placement of tables that do not set one, which the cluster stores for all its nodes.
 //!
-//! Invariant: a choice is stored only after the empty databases follow it, so an interrupted one can be repeated.
+//! A choice is stored only after the empty databases follow it, so an interrupted one can be repeated.
 
 use mnemon_control::FormatLevel;
 

@@ -201,6 +201,10 @@ impl Admin {
                 // The group updates the catalog, and may already have a new table with this name.
                 return;
             }
+            debug_assert!(
+                !table.is_in_store(),
+                "a table leaves the catalog only after the store has dropped it"
+            );
             table.mark_dropped();
             self.directory.write().set_replica(name, None);
             self.local.feed.close(table.id());
@@ -265,6 +269,10 @@ impl Admin {
         table: &TableVersion,
         schema: Schema,
     ) -> CommitResult<Result<(), StoreError>> {
+        debug_assert!(
+            schema.collation(0) == table.schema().collation(0),
+            "the collation of the key changes only with a copy"
+        );
         let version = schema.version();
         table.set_schema(schema);
         table.set_version(version, false)

@@ -1,6 +1,6 @@
 //! Evicts from a node's databases and partitions, in one order for all of them, while the node is over its memory limit.
 //!
-//! Invariant: no row is removed while the evictor is locked, so a writer waits only for the choice of victims.
+//! No row is removed while the evictor is locked, so a writer waits only for the choice of victims.
 
 use std::collections::{BTreeMap, BTreeSet};
 

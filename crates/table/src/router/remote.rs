@@ -1,6 +1,6 @@
 //! Operations on table handles whose rows are remote, partitioned or moving. They go through the router.
 //!
-//! Invariant: each request carries its schema version, and a replica with a different version only replies with its own schema.
+//! Each request carries its schema version, and a replica with a different version only replies with its own schema.
 
 mod call;
 mod error;

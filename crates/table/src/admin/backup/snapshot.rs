@@ -115,6 +115,7 @@ impl Admin {
 
     /// Opens the snapshots of this node's stores. The caller must block schema changes.
     fn open_moment(&self, names: Option<&[String]>, ttl_ms: u64) -> CatalogSnapshot {
+        debug_assert!(self.changing.try_lock().is_err(), "schema changes are blocked while a snapshot opens");
         let (mut tables, mut unreachable) = (Vec::new(), BTreeMap::new());
         let mut wholes = self.directory.tables_as_wholes();
         wholes.retain(|name, _| names.is_none_or(|names| names.contains(name)));

@@ -50,6 +50,7 @@ impl TableVersion {
             check_uniform(&parts)?;
         }
         let count = parts.len();
+        debug_assert!(count <= 1 || !matches!(merge, Merge::First), "a result omits no partition");
         let mut replies = parts.into_iter().map(|(_, reply)| reply);
         match merge {
             Merge::First => replies.next().unwrap_or(Ok(Reply::NoSession)),

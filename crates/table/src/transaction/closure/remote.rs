@@ -1,7 +1,7 @@
 //! The steps of a closure on tables that are remote or partitioned, or in several groups. The writes stay in the attempt,
 //! as they do on a replica, and only the source of the rows changes.
 //!
-//! Invariant: whether two tables can share a transaction never depends on where their partitions happen to be.
+//! Whether two tables can share a transaction never depends on where their partitions happen to be.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -126,6 +126,11 @@ impl Snapshots {
             }
             queues.entry(self.homes[&to]).or_default().push((position, to, read));
         }
+        debug_assert!(
+            queues.keys().all(|site| self.sites[*site].session.is_some())
+                || queues.len() == 1 && self.sites.iter().all(|site| site.session.is_none()),
+            "the snapshots of several groups are opened together"
+        );
         let (deadline_ms, mut running) = (self.deadline_ms, Vec::new());
         for (position, site) in self.sites.iter_mut().enumerate() {
             let Some(queue) = queues.remove(&position) else { continue };

@@ -1,6 +1,6 @@
 //! One node's part in a cut: it holds the groups that it leads, and serves the resulting snapshots.
 //!
-//! Invariant: a piece is reported only if its handle and schema were the same before and after its snapshot.
+//! A piece is reported only if its handle and schema were the same before and after its snapshot.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -69,6 +69,11 @@ impl Groups {
             if !taken.is_empty() {
                 self.locate_pieces(table).await?;
             }
+            debug_assert!(
+                taken.is_empty()
+                    || self.tables[&table].destinations().iter().all(|to| self.pieces.contains_key(to)),
+                "a new value is claimed in every partition"
+            );
             for (to, piece) in &self.pieces {
                 // Claiming the old values too prevents a `Duplicate` for one that is being released.
                 let own = changes.values().filter(|change| change.partition == piece.table);
