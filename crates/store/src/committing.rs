@@ -52,8 +52,8 @@ struct RowLocation {
 /// The replicas and rows that a commit touches.
 struct RowLocations<'c> {
     copies: Copies<'c>,
-    checks: SmallVec<[RowLocation; 2]>,
-    ops: SmallVec<[RowLocation; 1]>,
+    checks: SmallVec<[RowLocation; 4]>,
+    ops: SmallVec<[RowLocation; 2]>,
 }
 
 /// A commit's locks.
@@ -222,7 +222,7 @@ impl<'c> RowLocations<'c> {
             let at = copies[copy].at(key);
             RowLocation { copy, hash: at.hash, shard: copies[copy].shard_of(at) }
         };
-        let mut checks: SmallVec<[RowLocation; 2]> = SmallVec::with_capacity(commit.checks.len());
+        let mut checks: SmallVec<[RowLocation; 4]> = SmallVec::with_capacity(commit.checks.len());
         for check in &commit.checks {
             checks.push(location(check.table(), check.key()));
         }

@@ -261,6 +261,7 @@ impl TableVersion {
     }
 
     /// The store of the rows or, for a remote table, of its placeholder. It provides the table's time.
+    #[inline]
     pub(crate) fn store(&self) -> &Store {
         self.replica.store()
     }
@@ -355,6 +356,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable` after the table is dropped, `Loading` while its rows are read from disk, `Damaged` if they
     /// cannot be read.
+    #[inline]
     pub(crate) fn check_exists(&self) -> Result<(), TableError> {
         if self.dropped.load(Ordering::Relaxed) {
             return Err(self.dropped_error());

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use mnemon_store::{Kind, Row};
+use mnemon_store::Kind;
 use mnemon_table::query::Query;
 use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
@@ -36,18 +36,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    #[inline]
-    fn current_row<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<Row>, Error> {
-        self.table.with_current_replica(|| self.keys().row(&self.table, key))
-    }
-
     /// See [`read`](Self::read).
     ///
     /// # Errors
     /// Same as `read`.
     pub fn dirty_read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
+        self.table.with_current_replica(|| self.read_in_replica(key))
+    }
+
+    pub(super) fn read_in_replica<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
         self.count_access(|| self.keys().term(key));
-        match self.current_row(key)? {
+        match self.keys().row(&self.table, key)? {
             Some(row) => self.codec.first(&self.table, &row),
             None => self.check_key(&self.keys().term(key)?).map(|()| None),
         }
@@ -58,7 +57,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `lookup`.
     pub fn dirty_lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        match self.current_row(key)? {
+        self.table.with_current_replica(|| self.lookup_in_replica(key))
+    }
+
+    pub(super) fn lookup_in_replica<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
+        match self.keys().row(&self.table, key)? {
             Some(row) => self.codec.all(&self.table, &row),
             None => self.check_key(&self.keys().term(key)?).map(|()| Vec::new()),
         }

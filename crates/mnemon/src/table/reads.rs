@@ -19,7 +19,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// See [`Table`] for the errors common to all methods.
     pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
-        self.read_key("read", key, || self.dirty_read(key), |found| found.into_iter().next()).await
+        self.read_key("read", key, || self.read_in_replica(key), |found| found.into_iter().next()).await
     }
 
     /// Returns the record of each key, in the order of the keys. The reads run concurrently, and each sees the latest
@@ -60,7 +60,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "get_all")]
     pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        self.read_key("lookup", key, || self.dirty_lookup(key), |found| found).await
+        self.read_key("lookup", key, || self.lookup_in_replica(key), |found| found).await
     }
 
     /// Calls `in_replica` once this node's replica is current. If that replica cannot answer, routes the read and
