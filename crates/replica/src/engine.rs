@@ -341,6 +341,9 @@ impl Engine {
                 {
                     return self.member.answer_read(*message);
                 }
+                if message.get_msg_type() == MessageType::MsgTransferLeader {
+                    self.leasing.hand_over(&self.context.shared.lease, self.member.term());
+                }
                 let is_read_reply = message.get_msg_type() == MessageType::MsgReadIndexResp;
                 debug_assert!(
                     !self.is_asleep() || message.get_msg_type() == MessageType::MsgHeartbeatResponse,

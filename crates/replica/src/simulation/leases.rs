@@ -129,6 +129,24 @@ fn a_lease_begins_with_the_question_however_late_the_answer_is() {
 }
 
 #[test]
+fn a_transfer_that_a_follower_requests_ends_the_lease() {
+    let (mut storm, [leader, other, third]) =
+        Storm::with_lease("a_transfer_that_a_follower_requests_ends_the_lease");
+    storm.pass(2, &[leader, other, third], &[(leader, other), (leader, third)]);
+    let to = storm.nodes[third].number;
+    storm.nodes[third].running.as_ref().unwrap().raft_replica.hand_over(to);
+    storm.work();
+    assert!(storm.has_lease(leader));
+    let mut frames = storm.frames.lock();
+    let request = frames.iter().rposition(|(from, ..)| *from == to).unwrap();
+    let request = frames.remove(request);
+    drop(frames);
+    storm.hand_over_frame(request);
+    storm.work();
+    assert!(storm.leads(leader) && !storm.has_lease(leader));
+}
+
+#[test]
 fn there_is_no_lease_while_an_order_to_lead_may_still_arrive() {
     let (mut storm, [leader, other, third]) =
         Storm::with_lease("there_is_no_lease_while_an_order_to_lead_may_still_arrive");
