@@ -42,10 +42,9 @@ impl ClusterStatus {
         let describe = |(member, holding): (&Member, &Option<Holding>)| Survivor {
             name: member.name.clone(),
             is_this: member.node == self.peers.own().0,
-            last_entry: holding.as_ref().map(|holding| {
-                let last = holding.log().map(LogSummary::last_entry).unwrap_or_default();
-                (last.term, last.index)
-            }),
+            last_entry: holding
+                .as_ref()
+                .map(|holding| holding.log().map_or((0, 0), |log| log.last_entry().into())),
         };
         Ok(Recovery { members: known.iter().zip(&holdings).map(describe).collect(), without_copy })
     }
