@@ -3,7 +3,7 @@
 //! Invariants: a loading table returns only `Loading`, a damaged table returns only `Damaged`, a loaded table
 //! serves requests while others load, and every wait has a deadline. The store does the actual reading.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -129,8 +129,12 @@ impl Catalog {
             tables.get(&id).is_none_or(|of| !of.schema().is_stray_constraint(index))
         });
         let order = |id: TableId| tables.get(&id).map_or(0, |table| table.schema().load_order().into());
+        let reported = parking_lot::Mutex::new(BTreeSet::new());
         let note = |id: TableId| {
-            self.mark_table_loaded();
+            // The damage of a table is also reported for those with which it was swapped.
+            if reported.lock().insert(id) {
+                self.mark_table_loaded();
+            }
             if let Some(table) = tables.get(&id) {
                 loaded(table);
             }
@@ -146,7 +150,8 @@ impl Catalog {
 
     /// Called once for each table that `begin_loading` counted.
     fn mark_table_loaded(&self) {
-        self.local.unloaded.fetch_sub(1, Ordering::SeqCst);
+        let unloaded = self.local.unloaded.fetch_sub(1, Ordering::SeqCst);
+        debug_assert!(unloaded > 0, "each table finishes loading once");
         self.loads.changes.send_modify(|changes| *changes += 1);
     }
 
