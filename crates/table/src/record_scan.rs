@@ -122,10 +122,10 @@ impl RecordScan {
                 Some(Source::Streams(streams)) => (streams.next_page(table).await, false),
                 None => (Ok(None), true),
             };
+            if !matches!(page, Ok(None)) && !table.schema().has_fields_of(&self.schema) {
+                return Err(TableError::Transforming(table.name()));
+            }
             match page.map_err(TableError::during_scan)? {
-                Some(_) if !table.schema().has_fields_of(&self.schema) => {
-                    Err(TableError::Transforming(table.name()))
-                }
                 // A row of a bag is returned if any of its records matches.
                 Some(page) if !is_exact || table.kind() == Kind::Bag => {
                     table.retain_matches(&self.query, page).map(Some)

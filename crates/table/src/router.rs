@@ -353,10 +353,8 @@ impl Router {
             _ if has_moved() => true,
             // Only a move or the loss of its replicas locks or removes a partition.
             (Rejected::Locked | Rejected::Loading, _) if to.is_partition() => true,
-            // The table's group may have locked it for a move that this node has not yet applied.
-            (Rejected::Locked, Location::Here { group: Some(_), .. } | Location::Remote { .. }) => {
-                self.moves.agreed().await.is_ok() && has_moved()
-            }
+            // The table's group may be fenced for a move that this node has not yet applied, or that was just aborted.
+            (Rejected::Locked, Location::Here { group: Some(_), .. } | Location::Remote { .. }) => true,
             (Rejected::NoQuorum | Rejected::NoReplica | Rejected::Loading, Location::Remote { group }) => {
                 Instant::now() < deadline.quorum
                     && self.transport().is_some_and(|transport| !transport.is_down(*group))

@@ -84,9 +84,9 @@ impl Table {
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`.
-    pub fn records_after<'f>(&'f self, mut key: Option<&'f Term>, count: usize) -> Boxed<'f, Vec<Object>> {
-        Box::pin(async move {
-            let table: &TableVersion = self;
+    pub fn records_after<'f>(&'f self, key: Option<&'f Term>, count: usize) -> Boxed<'f, Vec<Object>> {
+        Box::pin(self.with_current_schema(move || async move {
+            let (table, mut key): (&TableVersion, _) = (self, key);
             if let Some(rows) = table.settled_rows(None).await?
                 && let Some(found) = unless_moved(
                     table,
@@ -104,6 +104,6 @@ impl Table {
                 }
             }
             Ok(Vec::new())
-        })
+        }))
     }
 }

@@ -1,8 +1,9 @@
 //! Lets a synchronous caller wait for the migration of a local table.
 //!
 //! The caller may be blocking the only thread of the migration's runtime, so another thread polls the migration meanwhile.
-//! Behind its fence, a migration needs no timer and no other task.
+//! Behind its fence, a migration needs neither a timer nor a worker of that runtime.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::mpsc;
 
 use futures_util::FutureExt as _;
@@ -11,6 +12,7 @@ use tokio::runtime::Handle;
 
 use super::deadline::MOVE_WAIT;
 use crate::boxed::Boxed;
+use crate::error::TableError;
 
 type Migration = Boxed<'static, u64>;
 
@@ -24,7 +26,11 @@ pub(crate) struct LocalMove {
 impl LocalMove {
     /// Also returns the future that runs the migration. Must be called inside a tokio runtime.
     pub(crate) fn new(migration: Migration) -> (Self, Shared<Migration>) {
-        let running = migration.shared();
+        // After a panic, `Shared` would not wake its other callers.
+        let panicked = |_| Err(TableError::Aborted("the migration of the table panicked".to_owned()));
+        let caught =
+            AssertUnwindSafe(migration).catch_unwind().map(move |ended| ended.unwrap_or_else(panicked));
+        let running = caught.boxed().shared();
         let migration = running.downgrade().expect("the future has not been polled");
         (Self { migration, runtime: Handle::current() }, running)
     }
@@ -35,7 +41,7 @@ impl LocalMove {
         let (report, ended) = mpsc::sync_channel(1);
         let runtime = self.runtime.clone();
         let run = move || report.send(mnemon_platform::block_on(&runtime, migration));
-        drop(mnemon_platform::spawn_blocking_on(&self.runtime, run));
-        ended.recv_timeout(MOVE_WAIT).is_ok()
+        // The migration needs the runtime's blocking threads itself.
+        mnemon_platform::thread::spawn("mnemon-switch", run).is_ok() && ended.recv_timeout(MOVE_WAIT).is_ok()
     }
 }

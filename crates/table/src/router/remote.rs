@@ -154,7 +154,15 @@ impl TableVersion {
             let call = |(to, request)| TableCall::new(table.clone(), to, request, schema.clone());
             Ok::<_, TableError>((parts.into_iter().map(call).collect(), merge))
         };
-        let (parts, merge) = self.router.route(split).await?;
+        let (mut parts, merge) = self.router.route(split).await?;
+        // The router splits a batch again only if no partition has applied its part.
+        if parts.iter().any(|(_, reply)| reply.is_ok()) {
+            for (call, reply) in &mut parts {
+                if let Some(batch) = call.outdated_batch(reply) {
+                    *reply = Box::pin(self.route(batch, schema.clone())).await.map(|(_, reply)| reply);
+                }
+            }
+        }
         let first = parts.first().map(|(call, _)| call.holder());
         let parts = parts.into_iter().map(TableCall::finish).collect();
         Ok((first, self.merge(merge, parts)?))

@@ -80,6 +80,14 @@ impl TableCall {
         (call.to, reply.map_err(TableError::after_routing))
     }
 
+    /// The call's part of a batch, if it was rejected because its partition no longer exists.
+    pub(super) fn outdated_batch(&self, reply: &Result<Reply, TableError>) -> Option<Request> {
+        let Request::Commit(commit) = &*self.request else { return None };
+        let is_outdated =
+            matches!(reply, Err(TableError::Transforming(_))) && matches!(self.locate(), Location::Outdated);
+        is_outdated.then(|| Request::Commit(commit.clone()))
+    }
+
     /// The schema version that the replica must have. For a partition, this is the number of added attributes, if any.
     ///
     /// # Errors
