@@ -67,3 +67,14 @@ pub struct NodeReport {
     /// The digest of its users. `None` for a node without users to compare.
     pub users: Option<String>,
 }
+
+/// A member to which this node sends its alarms.
+#[derive(Clone, Copy, Debug)]
+pub struct AlarmRecipient {
+    /// Its node ID.
+    pub node: u128,
+    /// Changes when it restarts. `None` if it has not connected to this node.
+    pub incarnation: Option<u128>,
+    /// Whether this node keeps a connection to it.
+    pub is_partner: bool,
+}

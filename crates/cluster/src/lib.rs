@@ -38,7 +38,7 @@ mod tasks;
 pub use error::Error;
 #[cfg(feature = "api")]
 pub use front_ends::OperatorServer;
-pub use front_ends::{ClientAddress, ClientServer, NodeReport, SentinelNodes};
+pub use front_ends::{AlarmRecipient, ClientAddress, ClientServer, NodeReport, SentinelNodes};
 pub use salvage::{inspect_replica, replica_directories, salvage_replica};
 pub use settings::{ClusterSettings, LocalNode, multicast_group};
 #[cfg(not(feature = "replication"))]

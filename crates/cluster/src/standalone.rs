@@ -16,9 +16,9 @@ use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::{ChildSpec, SupervisorSpec, System};
 
 use crate::error::Error;
-use crate::front_ends::{ClientAddress, ClientServer};
 #[cfg(feature = "api")]
-use crate::front_ends::{NodeReport, OperatorServer};
+use crate::front_ends::{AlarmRecipient, NodeReport, OperatorServer};
+use crate::front_ends::{ClientAddress, ClientServer};
 use crate::settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, LocalNode};
 
 const NOT_BUILT: &str = if cfg!(all(target_os = "macos", target_arch = "aarch64")) {
@@ -210,7 +210,7 @@ impl ClusterStatus {
         match *self {}
     }
 
-    pub fn alarm_recipients(&self) -> Vec<(u128, bool)> {
+    pub fn alarm_recipients(&self) -> Vec<AlarmRecipient> {
         match *self {}
     }
 

@@ -117,6 +117,11 @@ impl NodeStates {
         self.others.read().get(&node).map(Record::state).unwrap_or_default()
     }
 
+    /// The last incarnation of a node that has connected.
+    pub(crate) fn incarnation_of(&self, node: NodeId) -> Option<u128> {
+        self.others.read().get(&node).map(|record| record.incarnation)
+    }
+
     /// Changes this node's state. The members receive it shortly afterwards.
     pub(crate) fn hold(&self, reason: Reason) -> Hold {
         let mut own = self.own.write();

@@ -9,7 +9,7 @@ use mnemon_links::{Class, NodeId};
 use parking_lot::Mutex;
 
 use super::Services;
-use crate::front_ends::{NodeReport, OperatorServer};
+use crate::front_ends::{AlarmRecipient, NodeReport, OperatorServer};
 use crate::health::status::ClusterStatus;
 use crate::network::wire::{Reply, Request, decode, encode};
 
@@ -95,13 +95,16 @@ impl ClusterStatus {
         report
     }
 
-    /// The reachable members, each with whether this node keeps a connection to it.
-    pub fn alarm_recipients(&self) -> Vec<(u128, bool)> {
+    /// The reachable members.
+    pub fn alarm_recipients(&self) -> Vec<AlarmRecipient> {
         let partners = self.peers.partners(&self.copies.all());
         let nodes = self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node));
-        nodes
-            .map(|node| (node.0, partners.as_ref().is_none_or(|partners| partners.contains(&node))))
-            .collect()
+        let recipient = |node: NodeId| AlarmRecipient {
+            node: node.0,
+            incarnation: self.peers.states.incarnation_of(node),
+            is_partner: partners.as_ref().is_none_or(|partners| partners.contains(&node)),
+        };
+        nodes.map(recipient).collect()
     }
 
     /// Sends an update to a member's [`OperatorServer`]. Returns `false` if it must be sent again.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 use mnemon_api::Failure;
-use mnemon_cluster::{ClusterStatus, NodeReport, OperatorServer};
+use mnemon_cluster::{AlarmRecipient, ClusterStatus, NodeReport, OperatorServer};
 use mnemon_http::{AlarmRecord, MonitoredNode, peers};
 use serde::{Deserialize, Serialize};
 
@@ -26,18 +26,20 @@ struct AlarmUpdate {
     is_embedded: bool,
 }
 
-/// For each node, the sequence number of the last alarm change and the digest of users that it has received.
-/// A node that was unreachable is sent the alarms again.
-pub(super) type Sent = HashMap<u128, (u64, Option<String>)>;
+/// For each node and incarnation, the sequence number of the last alarm change and the digest of users that it has
+/// received. A node that was unreachable is sent the alarms again. So is one that has restarted, which may have
+/// forgotten alarms that only it can clear.
+pub(super) type Sent = HashMap<(u128, Option<u128>), (u64, Option<String>)>;
 
 /// Sends the other nodes what they have not yet received.
 pub(super) async fn share(monitor: &Arc<NodeMonitor>, cluster: &ClusterStatus, sent: &mut Sent) {
     let NodeReport { start, users } = cluster.own_report(monitor.users_digest());
     let (recipients, log, mut calls) = (cluster.alarm_recipients(), &monitor.alarms, Vec::new());
-    sent.retain(|node, _| recipients.iter().any(|(recipient, _)| recipient == node));
-    for (node, is_partner) in recipients {
-        let since = sent.get(&node).map(|(position, _)| *position);
-        let has_users = sent.get(&node).is_some_and(|(_, known)| *known == users);
+    sent.retain(|key, _| recipients.iter().any(|of| (of.node, of.incarnation) == *key));
+    for AlarmRecipient { node, incarnation, is_partner } in recipients {
+        let key = (node, incarnation);
+        let since = sent.get(&key).map(|(position, _)| *position);
+        let has_users = sent.get(&key).is_some_and(|(_, known)| *known == users);
         // The history grows with the cluster, so only a node's partners send it the alarms of other nodes.
         let (last, alarms) =
             if since.is_none() && !is_partner { log.own_records(monitor.name()) } else { log.changes(since) };
@@ -52,11 +54,11 @@ pub(super) async fn share(monitor: &Arc<NodeMonitor>, cluster: &ClusterStatus, s
         };
         // JSON allows the fields to differ between versions.
         let update = serde_json::to_string(&update).unwrap_or_default();
-        calls.push(async move { cluster.send_alarms(node, update).await.then_some((node, last)) });
+        calls.push(async move { cluster.send_alarms(node, update).await.then_some((key, last)) });
     }
     // The calls overlap, because most of them must first open a connection in a large cluster.
-    for (node, last) in join_all(calls).await.into_iter().flatten() {
-        sent.insert(node, (last, users.clone()));
+    for (key, last) in join_all(calls).await.into_iter().flatten() {
+        sent.insert(key, (last, users.clone()));
     }
     if let Some(audit) = monitor.audit_log() {
         audit.share(&(monitor.clone() as _)).await;

@@ -124,13 +124,21 @@ async fn last_cleared_ms(cluster: &Cluster, table: &str) -> u64 {
 
 /// Whether some node has a matching alarm.
 pub(crate) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
+    find_alarm(cluster, matches).await.is_some()
+}
+
+/// The first node that reports such an alarm, and that alarm.
+pub(crate) async fn find_alarm(
+    cluster: &Cluster,
+    matches: impl Fn(&Alarm) -> bool,
+) -> Option<(usize, Alarm)> {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
         if let Ok(Ok(Alarms { alarms, .. })) = tokio::time::timeout(ANSWER_WITHIN, asked).await
-            && alarms.iter().any(&matches)
+            && let Some(alarm) = alarms.into_iter().find(&matches)
         {
-            return true;
+            return Some((node, alarm));
         }
     }
-    false
+    None
 }

@@ -10,7 +10,7 @@ use mnemon_http::api::Alarm;
 use tokio::time::sleep;
 
 use super::Invariant;
-use super::alarms::has_alarm;
+use super::alarms::{find_alarm, has_alarm};
 use crate::cluster::{Cluster, POLL};
 use crate::history::{Action, Call};
 use crate::machine::disk::damage::FlippedBit;
@@ -30,7 +30,10 @@ pub(crate) async fn check(cluster: &Cluster, table: &Table) {
     let keys = keys(cluster, table, |call| !matches!(call.action, Action::Expire(_) | Action::Exists(_)));
     let is_about_table = |alarm: &Alarm| alarm.name == LAG_ALARM && names(alarm, &table.name);
     let problem = async || match difference(cluster, table, &keys) {
-        None if has_alarm(cluster, is_about_table).await => Some(format!("`{LAG_ALARM}` is still raised")),
+        None => {
+            let (node, alarm) = find_alarm(cluster, is_about_table).await?;
+            Some(format!("{} still raises `{LAG_ALARM}`: {}", machine::name(node), alarm.text))
+        }
         found => found,
     };
     require(table, || false, problem).await;
