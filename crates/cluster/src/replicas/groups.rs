@@ -424,6 +424,9 @@ impl GroupController {
         self.copies.remove(copy.links.group());
         let replica: Arc<dyn Group> = member.clone();
         self.catalog.write_directory().remove_group(&replica);
-        mnemon_platform::spawn_blocking(move || member.close()).await.map_err(|stopped| stopped.to_string())
+        let closed = mnemon_platform::spawn_blocking(move || member.close()).await;
+        // The replica may have opened further tables until it closed.
+        self.catalog.write_directory().remove_group(&replica);
+        closed.map_err(|stopped| stopped.to_string())
     }
 }
