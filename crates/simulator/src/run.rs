@@ -321,7 +321,7 @@ async fn create_tables(cluster: &Rc<Cluster>) {
 }
 
 /// Ends the uncertainty that interrupted operations have left. A table that is out of service is dropped and
-/// created again, which must be possible whatever has happened to it.
+/// created again, which must be possible unless its group needs an offline repair.
 async fn settle_tables(cluster: &Rc<Cluster>) {
     let until_ms = timeline::now().ms + WITHIN_MS;
     for table in cluster.tables.iter().filter(|table| table.database().is_none()) {
@@ -335,6 +335,7 @@ async fn settle_tables(cluster: &Rc<Cluster>) {
                 is_eventual: false,
             };
             match tables::recreate(cluster, table, on_all, via).await {
+                Err(cause) if leftovers::awaits_repair(cluster, &cause) => break,
                 Err(cause) if timeline::now().ms > until_ms => {
                     Invariant::Leftovers
                         .violated(Some(table), format!("cannot be dropped and created again: {cause}"));

@@ -13,17 +13,20 @@ use super::Invariant;
 use super::availability::WITHIN_MS;
 use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
+use crate::machine::disk::damage::FlippedBit;
 use crate::operations::{NodeOperation, Operation, command};
 use crate::{holdings, machine, timeline};
 
 /// Drops all tables of records, and checks what remains.
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
     let until_ms = timeline::now().ms + WITHIN_MS;
-    for table in cluster.tables.iter().filter(|table| table.database().is_none() && table.is_in_service.get())
-    {
+    for table in cluster.tables.iter().filter(|table| table.database().is_none()) {
         table.is_in_service.set(false);
         let via = table.home().unwrap_or_else(|| cluster.member(0));
         while let Err(cause) = command(cluster, via, None, &format!("T.DROP {}", table.name)).await {
+            if awaits_repair(cluster, &cause) {
+                return;
+            }
             if timeline::now().ms > until_ms {
                 Invariant::Leftovers.violated(Some(table), format!("the table cannot be dropped: {cause}"));
             }
@@ -45,6 +48,14 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         }
     }
     check_deletions(cluster).await;
+}
+
+/// Whether a drop has failed because a group's last replica cannot open. That needs an offline repair, unlike damage to
+/// the file of one table.
+pub(crate) fn awaits_repair(cluster: &Cluster, failure: &Failure) -> bool {
+    let is_of_group = |bit: &FlippedBit| !bit.name.starts_with("table-");
+    failure.code == "DAMAGED"
+        && cluster.nodes.iter().any(|node| node.flipped_bit.borrow().iter().any(is_of_group))
 }
 
 /// Checks that no node keeps rows without a placeholder, and that the main group clears its records of them.
