@@ -75,6 +75,7 @@ impl Drop for Lab {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn killing_a_lab_node_raises_an_alarm_that_stays_in_the_history() {
     let mut lab = Lab::start();
     assert_eq!(lab.states(), ["running"; 3]);

@@ -65,6 +65,7 @@ pub(crate) fn start_cluster(place: &Path) -> (Epmd, Cluster) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_documented_elixir_session_survives_a_node_kill() {
     if !has_program("elixir") {
         return;

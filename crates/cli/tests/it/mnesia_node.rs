@@ -143,6 +143,7 @@ fn has_mark(client: &mut redis::Connection, id: i64) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
     let Some(erlang) = Erlang::start("mnesia-node") else { return };
     let mut theirs = erlang.node("shop");

@@ -157,6 +157,7 @@ fn partitioned_records_expire_and_survive_a_full_restart() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn partitions_evict_within_their_share_and_two_nodes_get_a_warning() {
     let mut cluster = Cluster::found("divided_table_bounded", &[]);
     cluster.join();

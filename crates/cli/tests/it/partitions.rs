@@ -49,6 +49,7 @@ fn scanned(client: &mut Connection) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_partitioned_database_works_from_all_nodes_and_rebalances() {
     let mut cluster = Cluster::found("divided", &["--replace-after", "2"]);
     cluster.flags = vec!["--replace-after".to_owned(), "2".to_owned()];

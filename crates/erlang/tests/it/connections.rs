@@ -112,6 +112,7 @@ async fn dropping_a_table_fires_its_monitors() {
 
 /// The connection stays idle for several tick intervals, which is longer than the server's read timeout.
 #[tokio::test]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_connection_without_requests_stays_open() {
     let short = |config| ErlangConfig { tick_time: Duration::from_secs(4), ..config };
     let Some(server) = Server::start_with(Arc::new(Everything), short).await else { return };

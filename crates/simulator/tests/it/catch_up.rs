@@ -37,6 +37,7 @@ fn a_replica_on_a_small_disk_saves_patches_and_stays_current() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_alarm_names_the_disk_on_which_a_snapshot_does_not_fit() {
     let faults = [(Fault::SmallDisk { free_bytes: 16 << 10 }, 12_000), (Fault::Cut, 10_000)];
     assert_reaches(Copies::All, &faults, Milestone::ReportedLackOfSpace);

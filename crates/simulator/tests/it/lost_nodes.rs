@@ -79,6 +79,7 @@ fn a_table_gets_running_nodes_for_those_that_leave_or_are_lost() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_restarted_node_leads_its_partitions_again_and_no_write_fails() {
     let table = |(name, storage): (&str, _)| TableSpec {
         name: name.to_owned(),

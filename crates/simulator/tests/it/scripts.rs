@@ -51,6 +51,7 @@ fn no_restart_keeps_the_rows_of_a_dropped_or_moved_table() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_cancellation_reports_the_final_outcome_of_an_interrupted_job() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::CancelledJobs);
 }
@@ -222,6 +223,7 @@ fn a_hundred_nodes_survive_joins_leaves_and_kills_at_constant_idle_traffic() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_full_cache_evicts_only_its_pages_and_revives_no_key_after_a_fault() {
     let first = mnemon_testkit::Seed::of("eviction").random(0).below(1 << 32) * 4;
     for seed in first..first + mnemon_testkit::scaled(2, 40) {

@@ -43,6 +43,7 @@ fn all_replicas_follow_changed_settings_including_those_of_a_new_node() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn partitions_reach_the_settings_of_their_table_after_the_coordinator_is_killed() {
     for step in [2, 5, 8] {
         let mut scenario = scenario(vec![table("t1", Storage::Disc, Some(6), false)], &[Setting::AddIndex]);

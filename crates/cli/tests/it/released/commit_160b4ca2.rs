@@ -115,6 +115,7 @@ fn check_default_is_all(clients: &mut [Connection]) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_cluster_backup_restores_every_row() {
     let mut cluster = Cluster::found("released-plain-cluster-backup", LOCAL);
     cluster.join();

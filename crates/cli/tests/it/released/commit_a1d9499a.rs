@@ -8,12 +8,14 @@ use crate::cluster::Cluster;
 pub(super) const COMMIT: &str = "a1d9499a";
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_directories_open_with_every_row_and_finish_their_job_and_transaction() {
     let nodes = start_cluster(COMMIT, &[]);
     check_reopened_tables(&mut connect_all(&nodes));
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_encrypted_cluster_backup_restores_every_row() {
     let [key, backup] =
         ["backup.key", "cluster.backup"].map(|name| fixture(COMMIT, name).display().to_string());

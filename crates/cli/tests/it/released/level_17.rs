@@ -45,6 +45,7 @@ fn check_rows(nodes: &[Running]) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_quorum_raises_the_level_to_18_and_the_move_ends_when_the_last_node_returns() {
     let place = place("released-level-17");
     let mut nodes = vec![Running::start(&mut unpacked(&place, "n1"))];
