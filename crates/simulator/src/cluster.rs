@@ -54,6 +54,8 @@ pub(crate) struct Cluster {
     pub(crate) confirmed_ms: Cell<u64>,
     /// How many disks were erased, unmounted or damaged.
     pub(crate) lost_disks: Cell<u32>,
+    /// Whether a node has started with damage to a file that does not belong to one table.
+    pub(crate) has_damaged_group: Cell<bool>,
     /// The number of ticks in which some node has synced a file.
     pub(crate) steps: Cell<u64>,
     syncs: Cell<u64>,
@@ -171,6 +173,7 @@ impl Cluster {
             coordinator,
             confirmed_ms: Cell::new(0),
             lost_disks: Cell::new(0),
+            has_damaged_group: Cell::new(false),
             steps,
             syncs,
             burst_until_ms,
@@ -374,6 +377,7 @@ impl Cluster {
             note(&name, format_args!("{bit} is restored"));
             return node.machine.disk.restore_bit(&bit);
         }
+        self.has_damaged_group.update(|known| known || !bit.name.starts_with("table-"));
         node.flipped_bit.replace(Some(bit));
         Milestone::DamagedStart.reach();
         self.note_lost_disk(index, Table::note_damaged_disk);

@@ -13,7 +13,6 @@ use super::Invariant;
 use super::availability::WITHIN_MS;
 use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
-use crate::machine::disk::damage::FlippedBit;
 use crate::operations::{NodeOperation, Operation, command};
 use crate::{holdings, machine, timeline};
 
@@ -53,9 +52,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
 /// Whether a drop has failed because a group's last replica cannot open. That needs an offline repair, unlike damage to
 /// the file of one table.
 pub(crate) fn awaits_repair(cluster: &Cluster, failure: &Failure) -> bool {
-    let is_of_group = |bit: &FlippedBit| !bit.name.starts_with("table-");
-    failure.code == "DAMAGED"
-        && cluster.nodes.iter().any(|node| node.flipped_bit.borrow().iter().any(is_of_group))
+    failure.code == "DAMAGED" && cluster.has_damaged_group.get()
 }
 
 /// Checks that no node keeps rows without a placeholder, and that the main group clears its records of them.
