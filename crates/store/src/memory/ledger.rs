@@ -250,7 +250,10 @@ impl Ledger {
             let Report { room, marks: [mark, _], .. } = self.peers.get(node)?;
             // That node stores the same writes, so it has lost about as much room since its report as this one.
             let (now, written) = (self.room(), self.measured.released.minus(mark.released));
-            let lost = |then: i64, now: i64, written: i64| (then - now).min(written).max(0);
+            // A report may have arrived just before the first measurement under a new limit, which is no loss.
+            let lost = |then: i64, now: i64, written: i64| {
+                if then < UNLIMITED { (then - now).min(written).max(0) } else { 0 }
+            };
             let free = room.free - lost(mark.room.free, now.free, written.process);
             let rows = room.rows - lost(mark.room.rows, now.rows, written.rows);
             let mut lack = self.lack_in(Room { free, rows, ..*room }, request)?;
@@ -328,4 +331,19 @@ fn leave<K: Ord, T>(maxima: &mut BTreeMap<K, Maximum<T>>, key: &K) -> Option<T> 
     let held = maxima.get_mut(key)?;
     held.holders -= 1;
     if held.holders > 0 { None } else { maxima.remove(key).map(|held| held.value) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_limit_of_this_node_is_not_charged_to_its_peers() {
+        let room = |rows| Room { free: UNLIMITED, rows, evicts: true, ..Room::default() };
+        let mut ledger = Ledger::default();
+        ledger.record(room(UNLIMITED), Amount::default());
+        ledger.record_peer("n1", room(100));
+        ledger.record(room(100), Amount { process: 0, rows: 1_000 });
+        assert!(ledger.lack(&Request { others: vec!["n1".to_owned()], ..Request::default() }).is_none());
+    }
 }
