@@ -168,11 +168,16 @@ async fn no_operation_fails_with_transforming_because_its_table_moves() {
         };
         let (moves, node, table) = (futures_util::FutureExt::shared(moves), &nodes[0], &table);
         let repeat = |(text, operation): (&'static str, Operation)| {
-            repeat_during(moves.clone(), async move || match operation(node, table).await {
-                // A scan that has begun cannot follow rows to another node, and a `dirty_` read needs a replica.
-                Ok(()) | Err(Error::SnapshotExpired(_)) => {}
-                Err(Error::NoCopy { .. } | Error::Unsupported { .. }) if text.contains("dirty_") => {}
-                Err(other) => panic!("{name}: {text}: {other:?}"),
+            repeat_during(moves.clone(), async move || {
+                let is_whole = table.untyped().schema().partitions().is_none();
+                match operation(node, table).await {
+                    // A scan that has begun cannot follow rows to another node, and a `dirty_` read needs a replica.
+                    Ok(()) | Err(Error::SnapshotExpired(_)) => {}
+                    Err(Error::NoCopy { .. } | Error::Unsupported { .. }) if text.contains("dirty_") => {}
+                    // If a whole group moves, a starved replica may be removed before it has applied its own write.
+                    Err(Error::OutcomeUnknown(_)) if is_whole => {}
+                    Err(other) => panic!("{name}: {text}: {other:?}"),
+                }
             })
         };
         join_all(operations.map(repeat)).await;
