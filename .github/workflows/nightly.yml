@@ -22,5 +22,5 @@ jobs:
         with:
           # The upgrade test builds the last release from the history.
           fetch-depth: 0
-      - run: rustup default 1.95 && rustup component add clippy
+      - run: rustup default 1.100 && rustup component add clippy
       - run: bash .ci/run ${{ matrix.step }}

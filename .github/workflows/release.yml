@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95 && rustup target add ${{ matrix.target }}
+      - run: rustup default 1.100 && rustup target add ${{ matrix.target }}
       - if: endsWith(matrix.target, 'musl')
         run: sudo apt-get update && sudo apt-get install -y musl-tools
       - if: runner.os == 'macOS'

@@ -235,8 +235,8 @@ fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m 
 pub(crate) fn random_id() -> [u8; 16] {
     use std::hash::{BuildHasher, RandomState};
     let mut bytes = [0; 16];
-    for half in bytes.chunks_exact_mut(8) {
-        half.copy_from_slice(&RandomState::new().hash_one(0_u8).to_le_bytes());
+    for half in bytes.as_chunks_mut().0 {
+        *half = RandomState::new().hash_one(0_u8).to_le_bytes();
     }
     bytes
 }

@@ -5,7 +5,6 @@ use std::io::Write;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, WriteMultipart};
-use tokio_rustls::rustls::crypto::ring;
 
 use crate::backup_directory::SUFFIX;
 use crate::error::BackupError;
@@ -42,7 +41,7 @@ impl Offsite {
         let (bucket, prefix) = parts
             .filter(|(bucket, _)| is_bucket(bucket))
             .ok_or_else(|| invalid(&"expected s3://BUCKET/PREFIX"))?;
-        drop(ring::default_provider().install_default());
+        drop(mnemon_tls::crypto_provider().install_default());
         let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
         let timeout = std::env::var("AWS_TIMEOUT").unwrap_or_else(|_| PART_TIMEOUT.to_owned());
         let patient =

@@ -21,7 +21,6 @@ impl Cluster {
     /// Handles a request from another node. A call to a server is in the server's mailbox when this returns,
     /// so requests and messages from one node keep their order.
     #[doc(hidden)]
-    #[must_use]
     pub fn answer(&self, request: &[u8]) -> BoxFuture<Vec<u8>> {
         let reply = match decode_envelope(request) {
             Some(request) => self.reply(request),

@@ -153,7 +153,7 @@ impl From<Reason> for ExitReason {
 
 pub(crate) fn encode_envelope(envelope: &impl Serialize) -> Vec<u8> {
     // Envelopes contain only strings, numbers and bytes, so encoding cannot fail.
-    postcard::to_stdvec(envelope).unwrap_or_default()
+    postcard::to_vec(envelope).unwrap_or_default()
 }
 
 pub(crate) fn decode_envelope<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {

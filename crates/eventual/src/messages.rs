@@ -127,7 +127,7 @@ pub enum BatchOutcome {
 
 pub(crate) fn append(value: &impl Serialize, to: Vec<u8>) -> Vec<u8> {
     // Encoding numbers and bytes into memory cannot fail.
-    postcard::to_extend(value, to).unwrap_or_default()
+    postcard::serialize_with_flavor(value, to).unwrap_or_default()
 }
 
 /// The header of a batch that is small enough to merge inline, and the offset of its items.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// A configuration that trusts the system's certificates.
 pub(crate) fn tls() -> Result<ClientConfig, String> {
@@ -16,7 +16,7 @@ pub(crate) fn tls() -> Result<ClientConfig, String> {
 
 /// A configuration that trusts only these certificates.
 pub(crate) fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(mnemon_tls::crypto_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|cause| cause.to_string())?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())

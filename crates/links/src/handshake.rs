@@ -175,7 +175,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Vec<u8>
 }
 
 fn encode(part: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(part).expect("encoding into memory cannot fail")
+    postcard::to_vec(part).expect("encoding into memory cannot fail")
 }
 
 fn decode<T: DeserializeOwned>(part: &[u8], address: &str) -> Result<T, ClusterError> {

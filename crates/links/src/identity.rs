@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_node_id_is_encoded_in_sixteen_bytes() {
-        let bytes = postcard::to_stdvec(&NodeId(u128::MAX)).unwrap();
+        let bytes = postcard::to_vec(&NodeId(u128::MAX)).unwrap();
         assert_eq!(bytes.len(), 16);
         assert_eq!(postcard::from_bytes::<NodeId>(&bytes).unwrap(), NodeId(u128::MAX));
     }

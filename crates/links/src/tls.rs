@@ -10,7 +10,7 @@ use mnemon_platform::net::TcpStream;
 use tokio::io::BufReader;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::ring::{self, cipher_suite};
+use tokio_rustls::rustls::crypto::ring::cipher_suite;
 use tokio_rustls::rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::version::TLS13;
@@ -88,7 +88,7 @@ pub(crate) fn server_name() -> ServerName<'static> {
 fn provider() -> CryptoProvider {
     let cipher_suites =
         vec![cipher_suite::TLS13_AES_128_GCM_SHA256, cipher_suite::TLS13_CHACHA20_POLY1305_SHA256];
-    CryptoProvider { cipher_suites, ..ring::default_provider() }
+    CryptoProvider { cipher_suites, ..mnemon_tls::crypto_provider() }
 }
 
 /// Accepts any certificate for which the peer holds the private key.

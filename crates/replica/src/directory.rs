@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use mnemon_control::{Deletions, FormatLevel};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
-use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError};
+use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError, encoding};
 use serde::{Deserialize, Serialize};
 
 use crate::default_copies::DefaultCopies;
@@ -104,9 +104,8 @@ impl SnapshotMeta {
     /// `Damaged` if the bytes are invalid or in a newer format.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, GroupError> {
         let damaged = |cause: String| GroupError::Damaged(format!("snapshot metadata: {cause}"));
-        let (mut snapshot, rest) =
-            postcard::take_from_bytes::<Self>(bytes).map_err(|cause| damaged(cause.to_string()))?;
-        read_appended(&mut snapshot.machine, rest).map_err(|cause| damaged(cause.to_string()))?;
+        let (mut snapshot, rest) = encoding::take::<Self>(bytes).map_err(damaged)?;
+        read_appended(&mut snapshot.machine, rest).map_err(damaged)?;
         if snapshot.format > FORMAT {
             return Err(damaged(format!(
                 "format {} is newer than the supported format {FORMAT}",
@@ -118,7 +117,7 @@ impl SnapshotMeta {
 }
 
 /// Reads the values that follow the first one in a snapshot's metadata.
-fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Result<()> {
+fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> Result<(), String> {
     let in_ram: BTreeSet<GroupId>;
     let mut registries: BTreeMap<GroupId, ReplicaRegistry>;
     (machine.claims, in_ram, machine.zones) = take_or_default(&mut rest)?;
@@ -148,12 +147,12 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
 }
 
 /// Takes the next value. Metadata of an older version may end before it.
-fn take_or_default<'b, T: Deserialize<'b> + Default>(rest: &mut &'b [u8]) -> postcard::Result<T> {
+fn take_or_default<'b, T: Deserialize<'b> + Default>(rest: &mut &'b [u8]) -> Result<T, String> {
     if rest.is_empty() {
         return Ok(T::default());
     }
     let value;
-    (value, *rest) = postcard::take_from_bytes(rest)?;
+    (value, *rest) = encoding::take(rest)?;
     Ok(value)
 }
 

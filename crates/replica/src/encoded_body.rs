@@ -31,13 +31,13 @@ const IN_PIPELINE: u8 = 127;
 /// An encoded `Body`.
 #[derive(Debug)]
 pub(crate) struct EncodedBody {
-    bytes: SmallVec<[u8; INLINE_BYTES]>,
+    bytes: SmallVec<u8, INLINE_BYTES>,
     /// The memory for applying it. The proposer keeps the original body until then, and copies reserve nothing.
     _reservation: Reservation,
 }
 
 impl EncodedBody {
-    fn new(bytes: SmallVec<[u8; INLINE_BYTES]>) -> Self {
+    fn new(bytes: SmallVec<u8, INLINE_BYTES>) -> Self {
         Self { bytes, _reservation: Reservation::NONE }
     }
 
@@ -50,7 +50,7 @@ impl EncodedBody {
         let mut inline = [0; INLINE_BYTES];
         let length = postcard::to_slice(body, &mut inline).map(|bytes| bytes.len());
         match length {
-            Ok(length) => Ok(Self::new(SmallVec::from_buf_and_len(inline, length))),
+            Ok(length) => Ok(Self::new(SmallVec::inline_with_length(inline, length))),
             Err(_) => encode(body).map(Self::from),
         }
     }
@@ -124,8 +124,7 @@ impl Deref for EncodedBody {
 
 impl Clone for EncodedBody {
     fn clone(&self) -> Self {
-        // `SmallVec::clone` copies byte by byte.
-        Self::new(SmallVec::from_slice(&self.bytes))
+        Self::new(self.bytes.clone())
     }
 }
 
@@ -138,7 +137,7 @@ impl Serialize for EncodedBody {
 impl<'de> Deserialize<'de> for EncodedBody {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let bytes: &[u8] = Deserialize::deserialize(from)?;
-        Ok(Self::new(SmallVec::from_slice(bytes)))
+        Ok(Self::new(SmallVec::from(bytes)))
     }
 }
 

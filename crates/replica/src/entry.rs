@@ -6,9 +6,8 @@ use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::Step;
 use mnemon_store::{
     Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
-    purpose_of,
+    encoding, purpose_of,
 };
-use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 use crate::encoded_body::{EncodedBody, decode_write, split_pipeline};
@@ -247,13 +246,13 @@ impl<'a> DecodedEntry<'a> {
 
 /// Encodes a value with postcard. Computes the size first, which is faster than growing the buffer.
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
-    let encoded = postcard::serialize_with_flavor(value, Size::default())
-        .and_then(|length| postcard::to_extend(value, Vec::with_capacity(length + TRAILER)));
+    let encoded = postcard::serialized_size(value)
+        .and_then(|length| postcard::serialize_with_flavor(value, Vec::with_capacity(length + TRAILER)));
     encoded.map_err(|cause| StoreError::Encoding(cause.to_string()))
 }
 
 pub(crate) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, StoreError> {
-    postcard::from_bytes(bytes).map_err(|cause| StoreError::Encoding(cause.to_string()))
+    encoding::decode(bytes).map_err(StoreError::Encoding)
 }
 
 #[cfg(test)]

@@ -207,7 +207,7 @@ impl StateMachine {
                         if is_own {
                             let applied = result.map(|(clock, outcome)| Applied {
                                 clock,
-                                outcomes: SmallVec::from_buf([outcome]),
+                                outcomes: SmallVec::inline([outcome]),
                                 before: None,
                             });
                             results.push((proposal.number, Answer::Commit(applied)));

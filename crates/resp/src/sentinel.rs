@@ -155,7 +155,7 @@ impl Host {
             announced_sentinel,
         };
         let has_local_keys = self.catalog.directory().has_local_keys();
-        Some((self.addr.port(), postcard::to_stdvec(&(report, has_local_keys)).ok()?))
+        Some((self.addr.port(), postcard::to_vec(&(report, has_local_keys)).ok()?))
     }
 
     /// The master, if this node has a Sentinel port and therefore calls itself a replica of another.
@@ -223,7 +223,7 @@ mod tests {
             };
             let id = name.to_ascii_lowercase().to_string();
             let node = ClusterNode { id, host: String::new(), port: 1, is_this: false };
-            (node, postcard::to_stdvec(&(report, name.is_uppercase())).unwrap())
+            (node, postcard::to_vec(&(report, name.is_uppercase())).unwrap())
         };
         let names = running.to_lowercase();
         let absent = "abc".chars().filter(|name| !names.contains(*name)).map(String::from).collect();

@@ -116,12 +116,9 @@ impl StoreImage {
         let broken =
             |cause: String| StoreError::Encoding(format!("the saved list of tables is invalid: {cause}"));
         match bytes.split_first() {
-            Some((&FORMAT, image)) => {
-                postcard::take_from_bytes(image).map_err(|cause| broken(cause.to_string()))
-            }
+            Some((&FORMAT, image)) => encoding::take(image).map_err(broken),
             Some((&FORMAT_WITH_ROWS, image)) => {
-                let (image, rest): (ImageWithRows<TableImage>, _) =
-                    postcard::take_from_bytes(image).map_err(|cause| broken(cause.to_string()))?;
+                let (image, rest): (ImageWithRows<TableImage>, _) = encoding::take(image).map_err(broken)?;
                 let of = |(rows, table): (Option<u64>, TableImage)| {
                     let spec = TableOptions { disc_only: rows.is_some(), ..table.spec };
                     TableImage { rows, spec, ..table }

@@ -206,7 +206,7 @@ impl<'a> Commit<'a> {
     /// # Errors
     /// `Encoding` if the bytes are not a valid commit.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, StoreError> {
-        postcard::from_bytes(bytes).map_err(|cause| StoreError::Encoding(cause.to_string()))
+        encoding::decode(bytes).map_err(StoreError::Encoding)
     }
 }
 
@@ -227,7 +227,7 @@ pub struct Applied {
     pub clock: u64,
     /// One outcome per operation, in order. A failed operation does not undo the others, as in Redis's
     /// `EXEC`.
-    pub outcomes: SmallVec<[Result<Outcome, OpError>; 1]>,
+    pub outcomes: SmallVec<Result<Outcome, OpError>, 1>,
     /// Present if the commit set `with_before`.
     pub before: Option<Box<Before>>,
 }

@@ -35,7 +35,7 @@ use crate::shard::ClearedShard;
 use crate::store::{Store, Tables};
 
 /// The replicas that a commit touches, sorted by table ID, which is the lock order.
-type Copies<'c> = SmallVec<[&'c TableReplica; 2]>;
+type Copies<'c> = SmallVec<&'c TableReplica, 2>;
 
 /// The location of the row for an operation or check. It is computed once, because hashing a key costs as
 /// much as comparing one.
@@ -52,8 +52,8 @@ struct RowLocation {
 /// The replicas and rows that a commit touches.
 struct RowLocations<'c> {
     copies: Copies<'c>,
-    checks: SmallVec<[RowLocation; 4]>,
-    ops: SmallVec<[RowLocation; 2]>,
+    checks: SmallVec<RowLocation, 4>,
+    ops: SmallVec<RowLocation, 2>,
 }
 
 /// A commit's locks.
@@ -222,7 +222,7 @@ impl<'c> RowLocations<'c> {
             let at = copies[copy].at(key);
             RowLocation { copy, hash: at.hash, shard: copies[copy].shard_of(at) }
         };
-        let mut checks: SmallVec<[RowLocation; 4]> = SmallVec::with_capacity(commit.checks.len());
+        let mut checks: SmallVec<RowLocation, 4> = SmallVec::with_capacity(commit.checks.len());
         for check in &commit.checks {
             checks.push(location(check.table(), check.key()));
         }
@@ -254,8 +254,8 @@ impl<'c> RowLocations<'c> {
     }
 
     /// The shards that the commit reads and writes.
-    fn needs(&self, commit: &Commit<'_>) -> SmallVec<[LockRequest; 4]> {
-        let mut needs: SmallVec<[LockRequest; 4]> = SmallVec::new();
+    fn needs(&self, commit: &Commit<'_>) -> SmallVec<LockRequest, 4> {
+        let mut needs: SmallVec<LockRequest, 4> = SmallVec::new();
         let mut add = |location: &RowLocation, has_key: bool, write: bool| {
             let RowLocation { copy, shard, .. } = *location;
             // Disk-only rows are pinned even for reads, which needs the write lock.

@@ -243,7 +243,7 @@ impl TableReplica {
     /// Returns the scan position just before the first row of `shard`.
     pub(crate) fn before_shard(&self, shard: usize) -> Position {
         let first_hash = (shard as u64).checked_shl(64 - u32::from(self.shard_bits)).unwrap_or(0);
-        Position::from_slice(&first_hash.to_be_bytes())
+        Position::from(first_hash.to_be_bytes())
     }
 
     /// Whether rows are evicted to keep the replica within its bounds.

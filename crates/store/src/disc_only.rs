@@ -39,7 +39,7 @@ pub(crate) use write_buffer::WriteBuffer;
 /// Unflushed changes by key.
 pub(crate) type Changes = BTreeMap<Box<[u8]>, Change>;
 /// A key as stored in the tree.
-pub(crate) type TreeKey = SmallVec<[u8; 64]>;
+pub(crate) type TreeKey = SmallVec<u8, 64>;
 
 /// Memory overhead of a change, excluding its key and row.
 const CHANGE_OVERHEAD: usize = 80;
@@ -70,7 +70,7 @@ impl MapKind {
             Self::Expiry => prefix.push(2),
             Self::Entries(number) => {
                 prefix.push(3);
-                prefix.extend_from_slice(&number.to_be_bytes());
+                prefix.extend(number.to_be_bytes());
             }
         }
         prefix
@@ -388,7 +388,7 @@ impl Place {
 /// Returns the tree key for a key of a map.
 pub(crate) fn tree_key(holds: MapKind, key: &[u8]) -> TreeKey {
     let mut full = holds.prefix();
-    full.extend_from_slice(key);
+    full.extend(key);
     full
 }
 

@@ -1,8 +1,8 @@
-//! Postcard encoding that copies byte strings in bulk. Serde's default and postcard's `Vec` output work byte
-//! by byte, which costs more than the rest of a log entry. The output is identical.
+//! Postcard encoding that copies byte strings in bulk. Serde's default works byte by byte, which costs more than the
+//! rest of a log entry. The output is identical.
 
-use postcard::ser_flavors::Flavor;
-use serde::{Serialize, Serializer};
+use postcard::{DecodeError, DeserializerError};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::Bytes as Piece;
 
 use crate::error::StoreError;
@@ -13,28 +13,27 @@ use crate::op::Bytes;
 /// # Errors
 /// `Encoding` for encoder errors, which do not occur in practice.
 pub(crate) fn append(value: &impl Serialize, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-    let written = postcard::serialize_with_flavor(value, BulkWriter(bytes));
+    let written = postcard::serialize_with_flavor(value, bytes);
     written.map_err(|cause| StoreError::Encoding(cause.to_string()))
 }
 
-struct BulkWriter(Vec<u8>);
+/// Decodes the value at the start of `bytes`, and returns the bytes that follow it.
+///
+/// # Errors
+/// Describes what is wrong with the bytes.
+pub fn take<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<(T, &'b [u8]), String> {
+    postcard::take_from_bytes(bytes).map_err(|cause| match cause {
+        DeserializerError::Decode(DecodeError::Pop(_)) => "the data ends too early".to_owned(),
+        cause => format!("the data has an invalid value ({cause})"),
+    })
+}
 
-impl Flavor for BulkWriter {
-    type Output = Vec<u8>;
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
-    }
+/// Decodes the value at the start of `bytes`.
+///
+/// # Errors
+/// Describes what is wrong with the bytes.
+pub fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, String> {
+    take(bytes).map(|(value, _)| value)
 }
 
 pub(crate) fn list<S: Serializer>(list: &[Bytes<'_>], to: S) -> Result<S::Ok, S::Error> {
@@ -52,6 +51,12 @@ pub(crate) fn scores<S: Serializer>(scores: &[(f64, Bytes<'_>)], to: S) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_decoding_error_tells_missing_bytes_from_invalid_ones() {
+        assert_eq!(decode::<u32>(&[0x80]).unwrap_err(), "the data ends too early");
+        assert_eq!(decode::<bool>(&[2]).unwrap_err(), "the data has an invalid value (BadBool)");
+    }
 
     #[test]
     fn bulk_encoding_matches_default_encoding() {
@@ -72,6 +77,6 @@ mod tests {
         let pairs = vec![(bytes(b"field"), bytes(b"value")), (bytes(b""), bytes(b""))];
         let plain = (bytes(b"one"), Some(bytes(b"more")), list.clone(), pairs.clone());
         let whole = Whole { one: bytes(b"one"), perhaps: Some(bytes(b"more")), list, pairs };
-        assert_eq!(append(&whole, Vec::new()).unwrap(), postcard::to_allocvec(&plain).unwrap());
+        assert_eq!(append(&whole, Vec::new()).unwrap(), postcard::to_vec(&plain).unwrap());
     }
 }

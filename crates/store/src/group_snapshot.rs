@@ -143,7 +143,7 @@ impl Store {
         let (image, rest) = StoreImage::decode_prefix(tables)?;
         let swap_clocks: Vec<u64> = match rest {
             [] => Vec::new(),
-            rest => postcard::from_bytes(rest).map_err(|cause| StoreError::Encoding(cause.to_string()))?,
+            rest => encoding::decode(rest).map_err(StoreError::Encoding)?,
         };
         self.expire_snapshots();
         self.reserve_generations(&image, directory.node());

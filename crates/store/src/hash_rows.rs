@@ -28,7 +28,7 @@ pub(crate) struct HashRows {
     /// Maps the first `depth` hash bits (after those that select the shard) to an index in `leaves`.
     directory: Vec<u32>,
     /// A single leaf is stored inline, which saves a cache miss per lookup in a small table.
-    leaves: SmallVec<[Leaf; 1]>,
+    leaves: SmallVec<Leaf, 1>,
     depth: u8,
     /// The number of leading hash bits that select the shard.
     shard_bits: u8,
@@ -63,7 +63,7 @@ impl HashRows {
     /// Creates an empty map for shard number `shard`, which the top `shard_bits` bits of a hash select.
     pub(crate) fn new(shard: u64, shard_bits: u8, hasher: Hasher) -> Self {
         let first_hash = if shard_bits == 0 { 0 } else { shard << (64 - shard_bits) };
-        let leaves = SmallVec::from_buf([Leaf { segment: Segment::new(shard_bits), depth: 0 }]);
+        let leaves = SmallVec::inline([Leaf { segment: Segment::new(shard_bits), depth: 0 }]);
         Self { directory: vec![0], leaves, depth: 0, shard_bits, first_hash, len: 0, hasher }
     }
 

@@ -58,7 +58,7 @@ impl Index {
 
 /// Returns a row's index keys: one key, or for a bag one per distinct value among its objects.
 #[must_use]
-pub fn entry_keys(row: &Row, id: &IndexId) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
+pub fn entry_keys(row: &Row, id: &IndexId) -> SmallVec<SmallVec<u8, 40>, 1> {
     let mut keys = SmallVec::new();
     match row.value() {
         Value::Bytes(body) => keys.extend(entry_key(body, id, row.key())),

@@ -152,13 +152,13 @@ mod tests {
 
     #[test]
     fn a_plain_index_is_stored_as_its_position() {
-        assert_eq!(postcard::to_stdvec(&IndexId::on(200)), postcard::to_stdvec(&200_u16));
+        assert_eq!(postcard::to_vec(&IndexId::on(200)), postcard::to_vec(&200_u16));
     }
 
     #[test]
     fn collations_are_stored_after_the_positions() {
         let ids = [IndexId::on(1).collated(|_| Collation::Decimal), IndexId::on(2)];
-        let bytes = postcard::to_stdvec(&ids).unwrap();
+        let bytes = postcard::to_vec(&ids).unwrap();
         assert_eq!(bytes, [0x81, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01, 1, 4, 2]);
         assert_eq!(postcard::from_bytes(&bytes), Ok(ids));
     }

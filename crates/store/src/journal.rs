@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mnemon_disc::{DiscError, Log, Position, Purpose, Reservation, StreamId, Synced};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::checkpoint::failed;
 use crate::commit::Commit;
@@ -41,7 +41,7 @@ pub(crate) struct Journal {
 pub(crate) struct PendingEntry<'j> {
     journal: &'j Journal,
     /// The tables that the entry covers.
-    copies: SmallVec<[&'j TableReplica; 2]>,
+    copies: SmallVec<&'j TableReplica, 2>,
     reservation: Reservation<'j>,
     bytes: Vec<u8>,
     durability: Durability,
@@ -126,7 +126,8 @@ impl Journal {
         let Some(durability) = copy.disc() else { return Ok(None) };
         let ops = vec![OpRef { table: copy.id(), op }];
         let purpose = purpose_of([op]);
-        self.reserve(smallvec![copy], &EntryRef::Commit { time_ms, ops }, durability, purpose).map(Some)
+        self.reserve(SmallVec::from([copy]), &EntryRef::Commit { time_ms, ops }, durability, purpose)
+            .map(Some)
     }
 
     /// Prepares the log entry for a schema change, which is always synced before it is acknowledged.
@@ -143,7 +144,7 @@ impl Journal {
 
     fn reserve<'j>(
         &'j self,
-        copies: SmallVec<[&'j TableReplica; 2]>,
+        copies: SmallVec<&'j TableReplica, 2>,
         entry: &EntryRef<'_, '_>,
         durability: Durability,
         purpose: Purpose,

@@ -52,7 +52,7 @@ mod copy;
 pub mod decimal;
 mod disc_only;
 mod durability;
-mod encoding;
+pub mod encoding;
 mod error;
 pub mod event;
 mod eviction;

@@ -44,13 +44,13 @@ impl ShardGuard<'_> {
 
 /// The shards a commit holds.
 pub(crate) struct ShardLocks<'g> {
-    needs: SmallVec<[LockRequest; 4]>,
-    guards: SmallVec<[ShardGuard<'g>; 4]>,
+    needs: SmallVec<LockRequest, 4>,
+    guards: SmallVec<ShardGuard<'g>, 4>,
 }
 
 impl<'g> ShardLocks<'g> {
     /// Acquires the requested locks. `copies` must be sorted by table ID.
-    pub(crate) fn take(copies: &'g [&'g TableReplica], mut needs: SmallVec<[LockRequest; 4]>) -> Self {
+    pub(crate) fn take(copies: &'g [&'g TableReplica], mut needs: SmallVec<LockRequest, 4>) -> Self {
         needs.sort_unstable();
         // A shard that is read and written is locked for writing.
         needs.dedup_by(|later, kept| {

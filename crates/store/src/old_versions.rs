@@ -42,7 +42,7 @@ struct Cleared {
 #[derive(Default)]
 pub(crate) struct OldVersions {
     /// Oldest first under each position.
-    rows: BTreeMap<Position, SmallVec<[OldVersion; 1]>>,
+    rows: BTreeMap<Position, SmallVec<OldVersion, 1>>,
     cleared: Vec<Cleared>,
     bytes: usize,
     /// The clock of the last commit that stored an old version.
@@ -99,7 +99,7 @@ impl OldVersions {
         let mut walks = cleared.collect::<Result<Vec<ScanStep>, DiscError>>()?;
         if !span.is_empty() && !self.rows.is_empty() {
             let range = self.rows.range::<[u8], _>((span.from, span.to));
-            let first = |(position, old_versions): (&Position, &SmallVec<[OldVersion; 1]>)| {
+            let first = |(position, old_versions): (&Position, &SmallVec<OldVersion, 1>)| {
                 old_versions.first().map(|old_version| (position.clone(), old_version.row.clone()))
             };
             let found: Vec<_> = if span.reverse {
@@ -158,10 +158,7 @@ impl OldVersions {
     }
 }
 
-fn extract_unneeded(
-    all: &mut SmallVec<[OldVersion; 1]>,
-    needed: impl Fn(u64, u64) -> bool,
-) -> Vec<OldVersion> {
+fn extract_unneeded(all: &mut SmallVec<OldVersion, 1>, needed: impl Fn(u64, u64) -> bool) -> Vec<OldVersion> {
     let (keep, unneeded): (Vec<_>, Vec<_>) =
         std::mem::take(all).into_iter().partition(|old| needed(old.row.version(), old.until));
     all.extend(keep);

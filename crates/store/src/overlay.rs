@@ -22,7 +22,7 @@ use slot::OverlaySlot;
 /// Up to this many entries are searched linearly; most transactions touch a few rows.
 const LINEAR_MAX: usize = 8;
 
-type Key = SmallVec<[u8; 24]>;
+type Key = SmallVec<u8, 24>;
 
 /// The overlay's state for one key.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +74,7 @@ impl OverlayEntry {
 /// ```
 #[derive(Debug, Default)]
 pub struct Overlay {
-    entries: SmallVec<[OverlayEntry; 2]>,
+    entries: SmallVec<OverlayEntry, 2>,
     /// An index into `entries`, built when there are more than `LINEAR_MAX` of them.
     positions: Option<HashMap<(TableId, Key), usize>>,
     /// Tables that were cleared, and how often.
@@ -101,7 +101,7 @@ impl Overlay {
     pub fn position(&self, table: TableId, key: &[u8]) -> Option<usize> {
         match &self.positions {
             None => self.entries.iter().position(|entry| entry.table == table && *entry.key == *key),
-            Some(positions) => positions.get(&(table, Key::from_slice(key))).copied(),
+            Some(positions) => positions.get(&(table, Key::from(key))).copied(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Overlay {
         if let Some(position) = self.position(table, key) {
             return position;
         }
-        let (position, key) = (self.entries.len(), Key::from_slice(key));
+        let (position, key) = (self.entries.len(), Key::from(key));
         self.entries.push(OverlayEntry { table, key, seen: None, state: State::Unknown, generation: 0 });
         if position >= LINEAR_MAX {
             self.index_new_entries();

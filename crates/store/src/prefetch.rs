@@ -51,7 +51,7 @@ impl TableReplica {
     /// ```
     pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
         let places = keys.into_iter().take(KEYS_MAX).map(|key| self.at(key));
-        let mut places: SmallVec<[HashedKey<'_>; KEYS_MAX]> = places.collect();
+        let mut places: SmallVec<HashedKey<'_>, KEYS_MAX> = places.collect();
         places.dedup_by_key(|at| at.hash);
         // Prefetch all hash buckets first, so that they are cached when the row addresses are read from them.
         self.fetch(&places, HashRows::chunk_address);
@@ -128,7 +128,7 @@ impl Store {
 impl TableReplica {
     /// Like [`Store::prefetch`], for tables of any stores.
     pub fn prefetch_across<'t, 'k>(keys: impl IntoIterator<Item = (&'t Self, &'k [u8])>) {
-        let mut places: SmallVec<[(&Self, HashedKey<'_>); KEYS_MAX]> = SmallVec::new();
+        let mut places: SmallVec<(&Self, HashedKey<'_>), KEYS_MAX> = SmallVec::new();
         for (copy, key) in keys.into_iter().take(KEYS_MAX).filter(|(copy, _)| copy.is_hashed_in_memory()) {
             let at = copy.at(key);
             // The shards of many tables are not cached either.

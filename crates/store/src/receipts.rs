@@ -56,7 +56,7 @@ pub struct Receipt {
     /// The checked keys, with their rows before the commit.
     pub rows: Vec<(TableId, Box<[u8]>, Option<Row>)>,
     /// One outcome per operation.
-    pub outcomes: SmallVec<[Result<Outcome, OpError>; 1]>,
+    pub outcomes: SmallVec<Result<Outcome, OpError>, 1>,
 }
 
 impl Receipt {

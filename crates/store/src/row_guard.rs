@@ -24,7 +24,7 @@ use crate::versioned::Versioned;
 /// An index with its lock held.
 pub(crate) type LockedIndex<'g> = (&'g Index, RwLockWriteGuard<'g, Versioned>);
 /// All indexes of a table, locked.
-pub(crate) type LockedIndexes<'g> = SmallVec<[LockedIndex<'g>; 2]>;
+pub(crate) type LockedIndexes<'g> = SmallVec<LockedIndex<'g>, 2>;
 
 /// State shared by all operations of one commit.
 pub(crate) struct CommitContext {

@@ -38,7 +38,7 @@ enum ValueImage<'a> {
 /// Decodes the head of a row in a checkpoint, without its value.
 pub(crate) fn head(entry: Entry<'_>) -> Result<Head<'_>, StoreError> {
     match entry.whole() {
-        Some(bytes) => postcard::from_bytes(bytes).map_err(invalid),
+        Some(bytes) => encoding::decode(bytes).map_err(invalid),
         None => read_pieces(entry, Head::of_pieces),
     }
 }
@@ -59,7 +59,7 @@ fn read_pieces<'e, T>(
     failure.map_or(result, |cause| Err(failed(cause)))
 }
 
-fn invalid(cause: postcard::Error) -> StoreError {
+fn invalid(cause: String) -> StoreError {
     StoreError::Encoding(format!("a row in a checkpoint or backup is invalid: {cause}"))
 }
 
@@ -82,7 +82,7 @@ pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding`.
 pub fn decode(bytes: &[u8]) -> Result<Row, StoreError> {
-    let image: RowImage<'_> = postcard::from_bytes(bytes).map_err(invalid)?;
+    let image: RowImage<'_> = encoding::decode(bytes).map_err(invalid)?;
     Ok(match image.value {
         ValueImage::Bytes(body) => Row::bytes(image.version, image.expires_at, image.key, body),
         ValueImage::Collection(value) => Row::collection(image.version, image.expires_at, image.key, value),

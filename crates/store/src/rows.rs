@@ -27,7 +27,7 @@ const HASH_LEN: usize = 8;
 const KEY_MARK: u8 = 1;
 
 /// A byte string that determines a row's place in the scan order of its map.
-pub(crate) type Position = SmallVec<[u8; 40]>;
+pub(crate) type Position = SmallVec<u8, 40>;
 
 /// A key with its hash. The hash is 0 for ordered maps.
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +118,7 @@ impl Rows {
     pub(crate) fn position(&self, at: HashedKey<'_>) -> Position {
         match self {
             Self::Hashed(_) => hashed_position(at.hash, at.key),
-            Self::Ordered(_) | Self::Index(_) | Self::DiscOnly(_) => Position::from_slice(at.key),
+            Self::Ordered(_) | Self::Index(_) | Self::DiscOnly(_) => Position::from(at.key),
         }
     }
 
@@ -229,9 +229,9 @@ impl Rows {
 }
 
 fn hashed_position(hash: u64, key: &[u8]) -> Position {
-    let mut position = Position::from_slice(&hash.to_be_bytes());
+    let mut position = Position::from(hash.to_be_bytes());
     position.push(KEY_MARK);
-    position.extend_from_slice(key);
+    position.extend(key);
     position
 }
 
@@ -269,7 +269,7 @@ fn first_hashed(rows: &HashRows, span: Span<'_>, most: usize) -> (Vec<Row>, Opti
 
 /// The position before all rows of a hash.
 fn bare_position(hash: u64) -> Position {
-    Position::from_slice(&hash.to_be_bytes())
+    Position::from(hash.to_be_bytes())
 }
 
 /// Whether a span contains a hashed row. Usually only the hash is compared.
@@ -320,7 +320,7 @@ fn index_range<'a>(
 
 fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = Entry<'a>>, reverse: bool) -> ScanStep {
     let (found, stopped_at) =
-        ordered_page(range, reverse, |position, row| (Position::from_slice(position), row.clone()));
+        ordered_page(range, reverse, |position, row| (Position::from(position), row.clone()));
     ScanStep { found, stopped_at }
 }
 
@@ -332,8 +332,8 @@ fn ordered_page<'a, T>(
 ) -> (Vec<T>, Option<Position>) {
     // Cloning a row is an atomic operation, whose cache miss would not overlap with the next one.
     let range = range.inspect(|(_, row)| row.prefetch());
-    let found: SmallVec<[Entry<'a>; 16]> =
+    let found: SmallVec<Entry<'a>, 16> =
         if reverse { range.rev().take(PAGE_ROWS).collect() } else { range.take(PAGE_ROWS).collect() };
-    let stopped_at = found.get(PAGE_ROWS - 1).map(|(position, _)| Position::from_slice(position));
+    let stopped_at = found.get(PAGE_ROWS - 1).map(|(position, _)| Position::from(*position));
     (found.iter().map(|(position, row)| copy(position, row)).collect(), stopped_at)
 }

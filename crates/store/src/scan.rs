@@ -67,7 +67,7 @@ impl Scan {
     /// of [`TableReplica::position`].
     #[must_use]
     pub fn new(source: Source, from: Bound<&[u8]>, to: Bound<&[u8]>, reverse: bool) -> Self {
-        let own = |bound: Bound<&[u8]>| bound.map(SmallVec::from_slice);
+        let own = |bound: Bound<&[u8]>| bound.map(SmallVec::from);
         Self {
             source,
             from: own(from),

@@ -68,7 +68,7 @@ pub enum Step {
 }
 
 /// Group numbers.
-pub type Groups = SmallVec<[GroupId; 4]>;
+pub type Groups = SmallVec<GroupId, 4>;
 
 /// Work that a group's leader completes if the coordinator does not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,4 +93,4 @@ pub enum Stage {
 }
 
 /// Table IDs.
-pub type TableIds = SmallVec<[TableId; 4]>;
+pub type TableIds = SmallVec<TableId, 4>;

@@ -90,8 +90,8 @@ fn escape(bytes: &[u8]) -> String {
 
 fn postcard_codec<T: Serialize + Deserialize<'static>>() -> Codec {
     Codec {
-        sample: |sampler| Ok(postcard::to_stdvec(&T::deserialize(sampler)?)?),
-        round_trip: |bytes| Ok(postcard::to_stdvec(&postcard::from_bytes::<T>(bytes)?)?),
+        sample: |sampler| Ok(postcard::to_vec(&T::deserialize(sampler)?)?),
+        round_trip: |bytes| Ok(postcard::to_vec(&postcard::from_bytes::<T>(bytes)?)?),
     }
 }
 

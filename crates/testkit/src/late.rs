@@ -235,7 +235,7 @@ impl Replica for Late {
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
-        let bytes = postcard::to_stdvec(change).expect("a change of a schema can be encoded");
+        let bytes = postcard::to_vec(change).expect("a change of a schema can be encoded");
         self.propose(move |replica| {
             replica.change_schema(&postcard::from_bytes(&bytes).expect("what was encoded can be decoded"))
         })

@@ -213,7 +213,7 @@ impl Triple {
     }
 
     fn change_others(&self, change: &SchemaChange) -> Result<(), StoreError> {
-        let bytes = postcard::to_stdvec(change).expect("a change of a schema can be encoded");
+        let bytes = postcard::to_vec(change).expect("a change of a schema can be encoded");
         let decoded: SchemaChange = postcard::from_bytes(&bytes).expect("what was encoded can be decoded");
         let [second, third] = &self.others;
         let (second, third) = (second.change_schema(&self.on_disc(&decoded)), third.change_schema(&decoded));

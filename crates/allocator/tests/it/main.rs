@@ -1,49 +1,29 @@
-//! These tests need a single-threaded process, so they run without the test harness, which spawns threads.
-
-#![expect(unsafe_code, reason = "only the allocator can report its options")]
+//! These tests read the options and the memory of the whole process, so they run without the test harness.
 
 use std::ffi::c_long;
 use std::process::Command;
 
-use libmimalloc_sys::mi_option_get;
+use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
 use mnemon_allocator::{keep_freed_memory, release_freed_memory};
 
 const VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
 
-/// Returns the purge delay and its multiplier for arenas.
-fn delays() -> [c_long; 2] {
-    // SAFETY: this reads a table entry while no thread writes to the table.
-    [15, 24].map(|option| unsafe { mi_option_get(option) })
-}
-
 fn main() {
-    match std::env::var(VARIABLE) {
-        Ok(delay) => a_user_setting_takes_precedence(delay.parse().expect("a number")),
-        Err(_) => {
-            for delay in ["10", "50"] {
-                let program = std::env::current_exe().expect("it has a name");
-                let status = Command::new(program).env(VARIABLE, delay).status().expect("it starts");
-                assert!(status.success(), "with a delay of {delay}");
-            }
-            the_purge_delay_is_set_only_when_single_threaded();
-            std::thread::spawn(freed_memory_is_released_on_request).join().expect("it passes");
-        }
-    }
-}
-
-fn a_user_setting_takes_precedence(delay: c_long) {
     keep_freed_memory();
-    assert_eq!(delays(), [delay, 10]);
+    if let Ok(delay) = std::env::var(VARIABLE) {
+        return assert_eq!(delay_ms().to_string(), delay, "the user's setting takes precedence");
+    }
+    assert_eq!(delay_ms(), 10_000);
+    for delay in ["0", "1000"] {
+        let program = std::env::current_exe().expect("it has a name");
+        let status = Command::new(program).env(VARIABLE, delay).status().expect("it starts");
+        assert!(status.success(), "with a delay of {delay}");
+    }
+    std::thread::spawn(freed_memory_is_released_on_request).join().expect("it passes");
 }
 
-fn the_purge_delay_is_set_only_when_single_threaded() {
-    // Detects a mimalloc version with different option numbers or defaults.
-    assert_eq!(delays(), [10, 10], "mimalloc's defaults");
-    let is_linux = cfg!(target_os = "linux");
-    assert_eq!(keep_freed_memory(), is_linux);
-    assert_eq!(delays(), if is_linux { [10_000, 1] } else { [10, 10] });
-    let other = std::thread::spawn(keep_freed_memory);
-    assert!(!other.join().expect("it does not panic"), "there was another thread");
+fn delay_ms() -> c_long {
+    mimalloc::option_get(mi_option_purge_delay) * mimalloc::option_get(mi_option_arena_purge_mult)
 }
 
 fn freed_memory_is_released_on_request() {

@@ -10,7 +10,7 @@ use super::{EXPIRES_AT, ImportOptions};
 use crate::error::BackupError;
 
 /// The delimiters that spreadsheets use, most common first.
-const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+const DELIMITERS: [u8; 3] = *b",;\t";
 /// How many rows to search for the header if the first row is a title.
 const TITLE_ROWS: usize = 10;
 

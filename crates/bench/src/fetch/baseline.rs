@@ -10,7 +10,6 @@ use http_cache_semantics::{BeforeRequest, CachePolicy};
 use mnemon_http_cache::Strategy;
 use moka::future::Cache;
 use reqwest::Client;
-use tokio_rustls::rustls::crypto::ring;
 
 use crate::clock::time_of_day;
 
@@ -28,7 +27,7 @@ pub(super) struct BaselineCache {
 impl BaselineCache {
     pub(super) fn start() -> Result<Self, reqwest::Error> {
         // The client needs a crypto provider even without TLS. One may already be installed.
-        let _ = ring::default_provider().install_default();
+        let _ = mnemon_tls::crypto_provider().install_default();
         let weigh = |url: &String, kept: &Arc<CachedResponse>| {
             u32::try_from(url.len() + kept.body.len()).unwrap_or(u32::MAX)
         };

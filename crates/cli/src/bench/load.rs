@@ -40,7 +40,7 @@ impl Requests {
         if self.stop.status().is_some() {
             return 0;
         }
-        let left = self.left.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(most)));
+        let left = self.left.try_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(most)));
         let count = left.unwrap_or(0).min(most);
         if let Some(taken) = self.taken.get(client as usize) {
             taken.fetch_add(count, Relaxed);

@@ -211,13 +211,7 @@ fn items(reply: &Reply) -> &[Reply] {
 fn pairs(reply: &Reply) -> Vec<(&Reply, &Reply)> {
     match reply {
         Reply::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
-        other => items(other)
-            .chunks_exact(2)
-            .filter_map(|pair| match pair {
-                [key, value] => Some((key, value)),
-                _ => None,
-            })
-            .collect(),
+        other => items(other).as_chunks().0.iter().map(|[key, value]| (key, value)).collect(),
     }
 }
 

@@ -5,14 +5,13 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use reqwest::blocking::{Client, ClientBuilder};
-use tokio_rustls::rustls::crypto::ring;
 
 use crate::process::Running;
 
 /// A client that trusts no certificate.
 pub(crate) fn client(timeout: Duration) -> ClientBuilder {
     // An error means that another test has installed it.
-    drop(ring::default_provider().install_default());
+    drop(mnemon_tls::crypto_provider().install_default());
     Client::builder().no_proxy().tls_certs_only([]).timeout(timeout)
 }
 

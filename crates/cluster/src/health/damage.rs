@@ -40,7 +40,10 @@ impl DamageReport {
     }
 
     fn command(&self) -> Option<String> {
-        Some(format!("mnemon ctl recover --keep {}", self.intact.first()?)).filter(|_| self.is_blocked)
+        self.intact
+            .first()
+            .filter(|_| self.is_blocked)
+            .map(|node| format!("mnemon ctl recover --keep {node}"))
     }
 
     /// How to continue if the group is blocked.

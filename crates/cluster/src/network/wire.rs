@@ -270,7 +270,7 @@ pub(crate) struct Standing {
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     // Encoding strings, numbers and bytes cannot fail.
-    postcard::to_stdvec(value).unwrap_or_default()
+    postcard::to_vec(value).unwrap_or_default()
 }
 
 pub(crate) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {

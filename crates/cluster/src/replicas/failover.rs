@@ -117,7 +117,7 @@ impl GroupController {
     pub(crate) fn last_copy_alarms(&self) -> Vec<Alarm> {
         let Some(main) = self.copies.get(GroupId::MAIN) else { return Vec::new() };
         let held = |(group, placed): (&GroupId, &Placed)| {
-            Some((*group, placed.failover.grant?.node)).filter(|_| placed.voting_nodes().len() > 1)
+            (placed.voting_nodes().len() > 1).then_some((*group, placed.failover.grant?.node))
         };
         let held = Vec::from_iter(main.member.groups().borrow().iter().filter_map(held));
         let alarms = self.copies.members().into_iter().filter_map(|member| {

@@ -107,8 +107,8 @@ impl Query {
                 "level" if value.is_empty() => {}
                 "level" => {
                     let is_level = ["error", "warn", "info", "debug", "trace"].contains(&value.as_str());
-                    filter.level = Some(value)
-                        .filter(|_| is_level)
+                    filter.level = is_level
+                        .then_some(value)
                         .ok_or_else(|| bad("level= must be error, warn, info, debug or trace"))?;
                 }
                 "limit" => {

@@ -117,9 +117,9 @@ impl Tracer {
             }
             ("core", ..) if request.read_type.starts_with("core::net::") => return Some(Collation::Address),
             ("chrono", "DateTime", _) if request.declared_type.ends_with("::Utc>") => Collation::Time,
-            ("chrono", "DateTime", _) | ("time", "OffsetDateTime", _) | ("jiff", "Zoned", _) => {
-                Collation::ZonedTime
-            }
+            ("chrono", "DateTime", _)
+            | ("time", "OffsetDateTime", _)
+            | ("jiff", "Zoned" | "ZonedDateTime", _) => Collation::ZonedTime,
             ("chrono" | "time" | "jiff", "NaiveTime" | "Time", _) => return Some(Collation::Plain),
             ("chrono" | "time" | "jiff", ..) => Collation::Time,
             _ => return None,

@@ -90,7 +90,7 @@ impl Model {
 fn spec(child: &ModelChild, journal: &Journal) -> ChildSpec {
     let (id, journal, refusals) = (child.id.clone(), journal.clone(), child.refusals.clone());
     let start = move |me: Me| {
-        let refused = refusals.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let refused = refusals.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         let (id, journal) = (id.clone(), journal.clone());
         async move {
             if refused.is_ok() {

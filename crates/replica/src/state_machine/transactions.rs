@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use mnemon_store::two_phase::{Claim, Claims, Groups, Stage, Step, TableIds, TransactionId, Unfinished};
 use mnemon_store::{Applied, Check, Commit, GroupId, Store, StoreError, TableId};
-use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -84,8 +83,7 @@ impl Transactions {
 
     /// Whether a snapshot's metadata, whose size is limited, has room for this state.
     pub(crate) fn fits_in_snapshot(&self) -> bool {
-        postcard::serialize_with_flavor(self, Size::default())
-            .is_ok_and(|bytes: usize| bytes <= SNAPSHOT_BYTES)
+        postcard::serialized_size(self).is_ok_and(|bytes| bytes <= SNAPSHOT_BYTES)
     }
 
     /// Restores the fields that snapshots omit.

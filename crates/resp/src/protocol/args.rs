@@ -38,7 +38,7 @@ impl<'a> Args<'a> {
     pub(crate) fn between<T>(source: &[u8], ends: &[usize], run: impl FnOnce(Args<'_>) -> T) -> T {
         let mut start = 0;
         let span = |end: &usize| Span { len: end - start, offset: std::mem::replace(&mut start, *end) };
-        let spans: SmallVec<[Span; 8]> = ends.iter().map(span).collect();
+        let spans: SmallVec<Span, 8> = ends.iter().map(span).collect();
         run(Args { source, spans: &spans })
     }
 
@@ -178,8 +178,8 @@ impl fmt::Debug for ArgsIter<'_> {
 #[derive(Clone, Default)]
 pub struct ArgsBuf {
     // A replicated write is copied several times while its reply is pending. Most fit without an allocation.
-    bytes: SmallVec<[u8; 112]>,
-    spans: SmallVec<[Span; 4]>,
+    bytes: SmallVec<u8, 112>,
+    spans: SmallVec<Span, 4>,
 }
 
 impl ArgsBuf {
@@ -194,7 +194,7 @@ impl ArgsBuf {
 
     fn push(&mut self, arg: &[u8]) {
         self.spans.push(Span { offset: self.bytes.len(), len: arg.len() });
-        self.bytes.extend_from_slice(arg);
+        self.bytes.extend(arg);
     }
 
     /// Borrows the arguments without copying.

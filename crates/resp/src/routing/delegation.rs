@@ -76,7 +76,7 @@ async fn delegate(
     rows: &[WantedRow],
     args: Args<'_>,
 ) -> Result<Answer, Interruption> {
-    let effects = postcard::to_stdvec(&attempt.effects(rows, 0)?).map_err(malformed)?;
+    let effects = postcard::to_vec(&attempt.effects(rows, 0)?).map_err(malformed)?;
     let words = [DELEGATED, &effects].into_iter().chain(args.iter()).collect();
     let (_, answer) =
         caller.host.catalog.router().call(CommandCall::new(caller.clone(), to, vec![words], true)).await?;
@@ -120,7 +120,7 @@ async fn run(caller: &Caller, request: Args<'_>) -> Result<Vec<u8>, TableError> 
     if commit.interruption.is_some() {
         return Err(TableError::Conflict);
     }
-    postcard::to_stdvec(&Delegated { reply, effects: commit.attempt.effects(&wanted, earlier)? })
+    postcard::to_vec(&Delegated { reply, effects: commit.attempt.effects(&wanted, earlier)? })
         .map_err(malformed)
 }
 

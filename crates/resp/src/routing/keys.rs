@@ -14,7 +14,7 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 
 /// The hash slot of each key or record of a command, in argument order.
-pub(crate) type Slots = SmallVec<[u16; 4]>;
+pub(crate) type Slots = SmallVec<u16, 4>;
 
 /// The partitioning of the table or database whose keys a command addresses, if it is partitioned.
 #[inline]

@@ -44,7 +44,7 @@ impl CommandCall {
         if !catalog.was_applied(message, position).await? {
             return Some(Answer::refused(&StoreError::withdrawn().into()));
         }
-        let id = postcard::to_stdvec(&message.request(position)).ok()?;
+        let id = postcard::to_vec(&message.request(position)).ok()?;
         let commands =
             std::iter::once(ArgsBuf::from_iter([REBUILD, &id])).chain(self.commands.iter().cloned());
         let call = Self::new(self.caller.clone(), self.to.clone(), commands.collect(), true);

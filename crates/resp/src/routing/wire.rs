@@ -72,7 +72,7 @@ enum ReplyImage<'a> {
 
 fn append(message: &mut Vec<u8>, value: &impl Serialize) {
     // Encoding strings, numbers and bytes cannot fail.
-    drop(postcard::to_io(value, message));
+    drop(postcard::serialize_with_flavor(value, message));
 }
 
 /// Starts a message of calls, and returns its protocol.

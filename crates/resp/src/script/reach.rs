@@ -37,7 +37,7 @@ pub(super) fn check(
         // The command itself reports an invalid database number.
         let Some(number) = database_number(&name) else { continue };
         let partitions = catalog.partitioned(number).map(|of| of.names().len());
-        let reachable = Some(name.clone()).filter(|_| !matches!(command.name, "flushall" | "swapdb"));
+        let reachable = (!matches!(command.name, "flushall" | "swapdb")).then(|| name.clone());
         if number == base.number {
             if !command.has_keys() && partitions.is_some_and(|count| count > 1) {
                 return Err((WHOLE_TABLE, reachable));

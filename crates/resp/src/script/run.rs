@@ -101,7 +101,7 @@ pub(crate) fn run_in(
     workspace: &mut Workspace<'_>,
 ) -> Result<Value, ScriptError> {
     (workspace.is_script, workspace.may_write) = (true, *may_write && known.script.writes());
-    let words: SmallVec<[&[u8]; 8]> = request.skip(3).iter().collect();
+    let words: SmallVec<&[u8], 8> = request.skip(3).iter().collect();
     let words = words.split_at((*keys).min(words.len()));
     let mut interpreter = scripts.interpreter()?;
     let signals = (within >= MAX_RUN_TIME).then(|| interpreter.signals().clone());

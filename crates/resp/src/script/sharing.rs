@@ -33,7 +33,7 @@ pub(crate) struct Sharing(Mutex<Option<Sending>>);
 impl Sharing {
     /// Starts sending a change to these nodes.
     pub(crate) fn send(&self, peers: Vec<Peer>, change: &Change<'_>) {
-        let Some(Ok(message)) = (!peers.is_empty()).then(|| postcard::to_stdvec(change)) else { return };
+        let Some(Ok(message)) = (!peers.is_empty()).then(|| postcard::to_vec(change)) else { return };
         let mut last = self.0.lock();
         let earlier = last.take();
         let sending = async move {

@@ -11,7 +11,7 @@ const MEMORY_DIVISOR: u64 = 8;
 const ENTRY_BYTES: usize = 96;
 
 /// Client IDs in ascending order.
-type Clients = SmallVec<[u64; 2]>;
+type Clients = SmallVec<u64, 2>;
 type DatabaseKey = (usize, Box<[u8]>);
 
 #[derive(Default)]

@@ -158,7 +158,7 @@ pub(super) async fn is_told_to_forget(cluster: &Cluster, node: usize) -> bool {
 
 /// Follows the advice of new nodes that wait for the operator to give up their predecessors.
 pub(crate) async fn confirm_replacements(cluster: Rc<Cluster>) {
-    for turn in 0.. {
+    for turn in 0..=usize::MAX {
         sleep(RETRY_AFTER).await;
         // Leave time for the failovers after which a node is admitted without help.
         let is_waiting = |node: &usize| {

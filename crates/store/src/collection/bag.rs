@@ -56,7 +56,7 @@ impl Trees {
 #[derive(Clone)]
 enum Form {
     /// Objects in insertion order. At this size, two trees would use several times the memory of the objects.
-    Few(SmallVec<[Object; 2]>),
+    Few(SmallVec<Object, 2>),
     Many(Trees),
 }
 

@@ -57,7 +57,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
+    use smallvec::SmallVec;
 
     use super::*;
     use crate::{Kind, ManualClock, StoreConfig, TableId, TableOptions};
@@ -67,7 +67,7 @@ mod tests {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
         let create = |table| store.create(TableId(table), TableOptions::new(Kind::Set)).unwrap();
         let (one, other) = (create(1), create(2));
-        let copies: Copies<'_> = smallvec![&*one];
+        let copies: Copies<'_> = SmallVec::from([&*one]);
         assert!(LongCommit::begin(&store.counters, &copies, LONG_COMMIT_OPS - 1).is_none());
         let long = LongCommit::begin(&store.counters, &copies, LONG_COMMIT_OPS);
         assert!(long.is_some() && store.has_long_commits() && one.is_held() && !other.is_held());

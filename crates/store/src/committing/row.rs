@@ -83,7 +83,7 @@ impl Store {
         let at = copy.at(op.op.key()?);
         let answer = self.commit_row(copy, at, commit.time_ms, &op.op, &commit.checks, given);
         Some(answer.map(|((clock, outcome), logged)| {
-            (Applied { clock, outcomes: smallvec::smallvec![outcome], before: None }, logged)
+            (Applied { clock, outcomes: [outcome].into(), before: None }, logged)
         }))
     }
 

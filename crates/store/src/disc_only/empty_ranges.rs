@@ -50,7 +50,7 @@ impl EmptyRanges {
         gaps.remove(&from);
         let behind = after(key);
         if &*from < key {
-            insert(&mut gaps, from, Position::from_slice(key));
+            insert(&mut gaps, from, Position::from(key));
         }
         if behind < to {
             insert(&mut gaps, behind, to);
@@ -69,8 +69,8 @@ impl EmptyRanges {
         span: Span<'_>,
         mut read: impl FnMut(Span<'_>) -> Result<bool, E>,
     ) -> Result<(), E> {
-        let mut from: Bound<Position> = span.from.map(Position::from_slice);
-        let mut to: Bound<Position> = span.to.map(Position::from_slice);
+        let mut from: Bound<Position> = span.from.map(Position::from);
+        let mut to: Bound<Position> = span.to.map(Position::from);
         loop {
             let rest = Span { from: borrowed(&from), to: borrowed(&to), reverse: span.reverse };
             if rest.is_empty() {
@@ -122,7 +122,7 @@ fn insert(gaps: &mut BTreeMap<Position, Position>, from: Position, to: Position)
 
 /// The first position after a key.
 pub(crate) fn after(key: &[u8]) -> Position {
-    let mut behind = Position::from_slice(key);
+    let mut behind = Position::from(key);
     behind.push(0);
     behind
 }
@@ -130,7 +130,7 @@ pub(crate) fn after(key: &[u8]) -> Position {
 /// The first position within a bound.
 pub(crate) fn lower(from: Bound<&[u8]>) -> Position {
     match from {
-        Bound::Included(key) => Position::from_slice(key),
+        Bound::Included(key) => Position::from(key),
         Bound::Excluded(key) => after(key),
         Bound::Unbounded => Position::new(),
     }
@@ -140,7 +140,7 @@ pub(crate) fn lower(from: Bound<&[u8]>) -> Position {
 pub(crate) fn upper(to: Bound<&[u8]>) -> Option<Position> {
     match to {
         Bound::Included(key) => Some(after(key)),
-        Bound::Excluded(key) => Some(Position::from_slice(key)),
+        Bound::Excluded(key) => Some(Position::from(key)),
         Bound::Unbounded => None,
     }
 }
@@ -177,7 +177,7 @@ mod tests {
             let mut empty = [false; 256];
             for (adds, one, other) in steps {
                 if adds {
-                    gaps.add(Position::from_slice(&[one]), Position::from_slice(&[other]));
+                    gaps.add(Position::from([one]), Position::from([other]));
                     empty[usize::from(one)..usize::from(other).max(usize::from(one))].fill(true);
                 } else {
                     gaps.fill(&[one]);
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn gaps_that_touch_become_one_and_few_are_remembered() {
         let gaps = EmptyRanges::default();
-        let key = |number: u32| Position::from_slice(&number.to_be_bytes());
+        let key = |number: u32| Position::from(number.to_be_bytes());
         gaps.add(key(1), key(5));
         gaps.add(key(7), key(9));
         gaps.add(key(5), key(7));

@@ -38,7 +38,7 @@ impl<V> Part<V> {
     /// Adds an entry and returns whether there is room for more.
     fn push(&mut self, position: &[u8], value: Option<V>) -> bool {
         self.rows += usize::from(value.is_some());
-        self.found.push((Position::from_slice(position), value));
+        self.found.push((Position::from(position), value));
         !self.is_full()
     }
 
@@ -109,7 +109,7 @@ impl DiscOnlyRows {
     /// Returns the first keys of the span in ascending order, without decoding their values.
     pub(crate) fn first_keys(&self, span: Span<'_>, most: usize) -> Result<Vec<Position>, DiscError> {
         let mut keys = Vec::new();
-        let mut from: Bound<Position> = span.from.map(Position::from_slice);
+        let mut from: Bound<Position> = span.from.map(Position::from);
         while keys.len() < most {
             let span = Span { from: from.as_ref().map(|key| &**key), ..span };
             let on_disc = part_on_disc(self.tree(), self.holds(), &self.gaps, span, PAGE_ROWS, |_| Ok(()))?;

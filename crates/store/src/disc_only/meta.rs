@@ -53,7 +53,7 @@ impl Meta {
     /// Decodes the metadata, or returns a description of the problem.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
-            Some((&FORMAT, meta)) => postcard::from_bytes(meta).map_err(|cause| cause.to_string()),
+            Some((&FORMAT, meta)) => encoding::decode(meta),
             Some((format, _)) => {
                 Err(format!("the metadata has format {format}, but this version supports {FORMAT}"))
             }

@@ -66,7 +66,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(u64, Entry<'_>), StoreError> {
     let broken = |cause: String| StoreError::Encoding(format!("a log entry is invalid: {cause}"));
     let (clock, rest) =
         bytes.split_first_chunk::<CLOCK_LEN>().ok_or_else(|| broken("it is too short".to_owned()))?;
-    let entry = postcard::from_bytes(rest).map_err(|cause| broken(cause.to_string()))?;
+    let entry = encoding::decode(rest).map_err(broken)?;
     Ok((u64::from_le_bytes(*clock), entry))
 }
 

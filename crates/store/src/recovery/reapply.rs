@@ -71,7 +71,7 @@ impl TableReplica {
             self.shard(at).write()
         };
         let before = shard.bytes();
-        let key: Position = Position::from_slice(row.key());
+        let key: Position = Position::from(row.key());
         let old = shard.put(self.at(&key), row, None);
         self.count(i64::from(old.is_none()), shard.bytes() as i64 - before as i64);
     }

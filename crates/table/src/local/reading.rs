@@ -7,7 +7,7 @@ use mnemon_store::{IndexId, Kind, Row, Source, StoreError};
 use mnemon_term::key::NumberKey;
 use mnemon_term::{RecordRef, Term, TermRef};
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::LocalTable;
 use super::found::{Found, Output};
@@ -136,9 +136,9 @@ pub(crate) fn index_read(
 }
 
 /// Converts `spans` to ranges over `source` (the rows or an index), in the order in which to scan them.
-pub(crate) fn spans_in(source: &Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> {
+pub(crate) fn spans_in(source: &Source, spans: Spans, reverse: bool) -> SmallVec<Span, 2> {
     let span = |(from, to)| Span { source: source.clone(), from, to, reverse };
-    let mut spans: SmallVec<_> = spans.into_bounds().map(span).collect();
+    let mut spans: SmallVec<_, _> = spans.into_bounds().map(span).collect();
     if reverse {
         spans.reverse();
     }
@@ -179,7 +179,7 @@ pub(crate) fn find(
             return find_keys(view, table, keys, output, wanted);
         }
         Route::Spans(source, spans) => spans_in(&source, spans, reverse),
-        Route::Scan => smallvec![all.clone()],
+        Route::Scan => SmallVec::from([all.clone()]),
     };
     match collect(view, table, &spans, output, &mut wanted) {
         // The index was dropped or is newer than the snapshot, so scan the rows instead.

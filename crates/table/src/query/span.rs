@@ -6,7 +6,7 @@
 use std::ops::Bound;
 
 use mnemon_term::{Collation, Keying, Term, TermRef, key};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::query::key_bounds::encode;
 use crate::query::variants::{replace_twins, twins, variants};
@@ -49,12 +49,12 @@ impl Span {
 
 /// Sorted, non-empty spans that neither overlap nor touch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Spans(SmallVec<[Span; 2]>);
+pub(crate) struct Spans(SmallVec<Span, 2>);
 
 impl Spans {
     /// All positions.
     pub(crate) fn all() -> Self {
-        Self(smallvec![Span { from: Vec::new(), to: None }])
+        Self(SmallVec::from([Span { from: Vec::new(), to: None }]))
     }
 
     /// The spans in the order `stored` that contain the values which pass a test under the comparison `wanted`.
@@ -129,7 +129,7 @@ impl Spans {
         // Equal integers and floats encode to the same bytes here, so count only the atoms and strings.
         let names = twins(term, Keying::Exact);
         if names == 0 {
-            return Self(smallvec![Span::with_prefix(encode(term.view(), Keying::Numeric))]);
+            return Self(SmallVec::from([Span::with_prefix(encode(term.view(), Keying::Numeric))]));
         }
         let split = names.min(MAX_SPLIT);
         // Beyond the first `split` atoms or strings, the atom form gives the lower bound and the string form
@@ -152,8 +152,7 @@ impl Spans {
     }
 
     fn new(spans: impl IntoIterator<Item = Span>) -> Self {
-        let mut sorted: SmallVec<[Span; 2]> =
-            spans.into_iter().filter(|span| !span.is_empty_range()).collect();
+        let mut sorted: SmallVec<Span, 2> = spans.into_iter().filter(|span| !span.is_empty_range()).collect();
         sorted.sort_unstable_by(|one, other| one.from.cmp(&other.from));
         let touch = |before: &Span, after: &Span| before.to.as_ref().is_none_or(|to| after.from <= *to);
         join(&mut sorted, touch);
@@ -251,7 +250,7 @@ pub(super) fn equal_sort_bytes(test: &Test, wanted: &Comparison, stored: &Collat
 }
 
 /// Merges adjacent spans for which `belong` holds. The spans must be sorted by their start.
-fn join(spans: &mut SmallVec<[Span; 2]>, belong: impl Fn(&Span, &Span) -> bool) {
+fn join(spans: &mut SmallVec<Span, 2>, belong: impl Fn(&Span, &Span) -> bool) {
     spans.dedup_by(|after, before| {
         let joined = belong(before, after);
         if joined {

@@ -78,7 +78,6 @@ impl Peer {
     }
 
     /// Same as [`Transport::send`].
-    #[must_use]
     pub fn send(&self, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
         self.transport.send(self.node, self.group, protocol, request)
     }

@@ -23,9 +23,9 @@ pub(super) struct ReplicaReads {
     pub(super) may_be_stale: bool,
     /// The earliest expiry among the rows read.
     pub(super) first_expiry: Option<u64>,
-    pub(super) schemas: SmallVec<[ReadSchema; 2]>,
+    pub(super) schemas: SmallVec<ReadSchema, 2>,
     /// For each database used, the commit clock at which its rows were last swapped with another's.
-    pub(super) swapped: SmallVec<[(TableId, u64); 1]>,
+    pub(super) swapped: SmallVec<(TableId, u64), 1>,
     /// The snapshot of a read-only transaction.
     pub(super) snapshot: Option<Snapshot>,
     /// The tables to which transactions were prepared to write when the snapshot was opened.

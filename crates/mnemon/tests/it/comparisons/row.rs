@@ -86,7 +86,7 @@ row! { r;
     TIME_OFFSET: OffsetDateTime = offset_time(r),
     TIME_DATE: time::Date = offset_time(r).date(),
     TIMESTAMP: jiff::Timestamp = zoned(r).timestamp(),
-    ZONED: jiff::Zoned = zoned(r),
+    ZONED: jiff::ZonedDateTime = zoned(r),
     CIVIL: jiff::civil::DateTime = zoned(r).datetime(),
     DECIMAL: Decimal = decimal(r),
     UUID: uuid::Uuid = uuid(r),

@@ -12,7 +12,7 @@ enum Reference {
     Amount { value: Decimal, note: String },
     Local { at: DateTime<FixedOffset> },
     Time { at: time::OffsetDateTime },
-    Zoned { at: jiff::Zoned },
+    Zoned { at: jiff::ZonedDateTime },
     Universal { at: DateTime<Utc> },
     Nested { parts: Vec<Reference> },
 }

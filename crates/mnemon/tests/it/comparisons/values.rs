@@ -144,9 +144,9 @@ pub(super) fn offset_time(r: &mut Random) -> time::OffsetDateTime {
         .to_offset(time::UtcOffset::from_whole_seconds(offset_seconds(r)).unwrap())
 }
 
-pub(super) fn zoned(r: &mut Random) -> jiff::Zoned {
+pub(super) fn zoned(r: &mut Random) -> jiff::ZonedDateTime {
     let zone = jiff::tz::Offset::from_seconds(offset_seconds(r) + 60).unwrap().to_time_zone();
-    jiff::Timestamp::try_from(system_time(r)).unwrap().to_zoned(zone)
+    jiff::Timestamp::try_from(system_time(r)).unwrap().to_zoned_datetime(zone)
 }
 
 pub(super) fn decimal(r: &mut Random) -> Decimal {

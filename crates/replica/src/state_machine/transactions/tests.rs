@@ -29,7 +29,7 @@ fn prepare(number: u64, commit: &Commit<'_>) -> Step {
 fn decide(number: u64, commit: &Commit<'_>) -> Step {
     Step::Decide {
         id: id(number),
-        prepared: Groups::from_slice(&[GroupId(2)]),
+        prepared: Groups::from(&[GroupId(2)]),
         commit: commit.encode().unwrap().into(),
     }
 }

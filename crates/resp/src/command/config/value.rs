@@ -62,8 +62,7 @@ pub(super) fn set_output_limits(bounds: &mut Bounds, text: &str) -> Result<(), S
     if words.is_empty() || !words.len().is_multiple_of(4) {
         return Err("Wrong number of arguments in buffer limit configuration.".to_owned());
     }
-    for group in words.chunks_exact(4) {
-        let [class, hard, soft, seconds] = group else { continue };
+    for [class, hard, soft, seconds] in words.as_chunks().0 {
         let limit = bytes(hard).zip(bytes(soft)).zip(seconds.parse::<u64>().ok());
         let Some(((hard, soft), soft_seconds)) = limit else {
             return Err(

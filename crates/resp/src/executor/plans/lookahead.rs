@@ -52,7 +52,7 @@ impl Executor {
 
     fn prefetch_partitions(&self, of: &Partitioned, pipeline: &[u8]) {
         let (directory, mut rows) =
-            (self.host.catalog.directory(), SmallVec::<[_; COMMANDS as usize]>::new());
+            (self.host.catalog.directory(), SmallVec::<_, { COMMANDS as usize }>::new());
         // A command with a value is probably a write, which another thread applies to a strong partition.
         let is_eventual = of.partition_layout.consistency == Consistency::Eventual;
         for key in

@@ -10,7 +10,6 @@ use mnemon_resp::protocol::{DecodeLimits, Reply, decode, writer};
 use mnemon_resp::{RespError, Server, ServerConfig, TlsError, TlsSettings};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
@@ -43,7 +42,7 @@ impl Identity {
     }
 
     fn connect(&self, addr: SocketAddr) -> Secure {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(mnemon_tls::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(self.roots.clone())

@@ -9,7 +9,7 @@ use super::rank::Rank;
 use crate::prefetch::{CACHE_LINE, KEYS_MAX, prefetch_line};
 
 /// The lookups in progress.
-type Lookups<T> = SmallVec<[T; KEYS_MAX]>;
+type Lookups<T> = SmallVec<T, KEYS_MAX>;
 
 impl<R: Rank> Pages<R> {
     /// Prefetches these fields into the CPU cache; see
@@ -23,7 +23,7 @@ impl<R: Rank> Pages<R> {
             for (sought, branch) in &ways {
                 prefetch_line(std::ptr::from_ref(sought.child_of(branch).0).cast());
             }
-            ways.retain(|(sought, branch)| match sought.child_of(branch) {
+            ways.retain_mut(|(sought, branch)| match sought.child_of(branch) {
                 (Node::Empty, _) => false,
                 (Node::Page(_, page), values) => {
                     prefetch_line(page.address());

@@ -182,7 +182,7 @@ impl Branch {
     fn divide<R: Rank>(&mut self, at: usize, value: u32, stand: SlotRange) {
         let start = value & !(stand.values - 1);
         let starts = self.starts() | 1 << (start + stand.values / 2);
-        let children: SmallVec<[Node; BRANCH_SLOTS as usize]> = self.change(|children| {
+        let children: SmallVec<Node, { BRANCH_SLOTS as usize }> = self.change(|children| {
             let halves = children[at].halves::<R>(stand);
             let (before, behind) = children.split_at_mut(at);
             let (before, behind) = (before.iter_mut(), behind.iter_mut().skip(1));
@@ -259,7 +259,7 @@ impl Node {
 
     /// Splits a page in two by the next hash bit of its elements.
     fn halves<R: Rank>(&self, stand: SlotRange) -> [Self; 2] {
-        let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
+        let elements: SmallVec<Element<'_>, PAGE_ELEMENTS> = Elements::of(self).collect();
         let upper = elements.partition_point(|element| stand.tag_of::<R>(element.field) < 0x80);
         let (lower, upper) = elements.split_at(upper);
         let half = SlotRange { values: stand.values / 2, ..stand };
@@ -271,7 +271,7 @@ impl Node {
         let below = SlotRange { level: stand.level + 1, values: BRANCH_SLOTS };
         if below.round() > stand.round() {
             // The elements keep their order, but their tags must be recomputed from the next round's hash.
-            let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
+            let elements: SmallVec<Element<'_>, PAGE_ELEMENTS> = Elements::of(self).collect();
             let page = Self::page::<R>(&elements, below);
             drop(elements);
             *self = page;
@@ -295,7 +295,7 @@ impl Node {
                 let old = branch.remove::<R>(sought.below::<R>())?;
                 *len -= 1;
                 if *len <= COLLAPSE_THRESHOLD {
-                    let elements: SmallVec<[Element<'_>; COLLAPSE_THRESHOLD as usize]> =
+                    let elements: SmallVec<Element<'_>, { COLLAPSE_THRESHOLD as usize }> =
                         Elements::of(self).collect();
                     let page = Self::page::<R>(&elements, stand);
                     drop(elements);

@@ -255,7 +255,7 @@ impl Page {
                 bytes[from..from + value.len()].copy_from_slice(value);
             });
         } else {
-            let (tag, field) = (self.tags()[at], SmallVec::<[u8; 64]>::from_slice(old.field));
+            let (tag, field) = (self.tags()[at], SmallVec::<u8, 64>::from(old.field));
             self.remove_element(at);
             self.insert(at, tag, &field, value);
         }
@@ -355,7 +355,7 @@ fn write_inline(room: &mut [u8], field: &[u8], value: &[u8]) {
 /// Builds a page sequentially.
 struct Builder {
     header: Header,
-    bytes: SmallVec<[u8; 2048]>,
+    bytes: SmallVec<u8, 2048>,
 }
 
 impl Builder {
@@ -364,7 +364,7 @@ impl Builder {
         let slots = (elements + elements / 16).next_multiple_of(TAGS_PER_WORD);
         let total = rounded(HEADER_BYTES + 3 * slots + bytes) - HEADER_BYTES;
         let header = Header { slots: to_u16(slots), ..Header::default() };
-        Self { header, bytes: SmallVec::from_elem(0, total) }
+        Self { header, bytes: smallvec::from_elem(0, total) }
     }
 
     fn push(&mut self, tag: u8, stored: &[u8]) {

@@ -13,7 +13,7 @@ use super::rank::{ROUND_LEVELS, Rank};
 #[derive(Clone, Default)]
 pub(crate) struct Elements<'a> {
     /// The unvisited children of each branch on the path to the current page.
-    above: SmallVec<[Iter<'a, Node>; 5]>,
+    above: SmallVec<Iter<'a, Node>, 5>,
     page: Option<&'a Page>,
     /// The index of the next element in the page.
     at: usize,

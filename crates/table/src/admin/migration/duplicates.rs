@@ -19,7 +19,7 @@ pub(in crate::admin) struct Duplicates {
     /// The values and the expiry of each row.
     rows: HashMap<(IndexId, Digest), (Digest, u64)>,
     /// The expiries of the rows that have each value.
-    holders: HashMap<(IndexId, Digest), SmallVec<[u64; 1]>>,
+    holders: HashMap<(IndexId, Digest), SmallVec<u64, 1>>,
     /// The values that have had several holders.
     contested: BTreeSet<(IndexId, Digest)>,
 }

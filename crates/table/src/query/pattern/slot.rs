@@ -95,7 +95,7 @@ impl Slot {
 }
 
 /// The variable bindings so far.
-pub(super) type Bindings<'r> = SmallVec<[(u16, TermRef<'r>); 4]>;
+pub(super) type Bindings<'r> = SmallVec<(u16, TermRef<'r>), 4>;
 
 fn bind<'r>(variable: u16, value: TermRef<'r>, bound: &mut Bindings<'r>) -> bool {
     match bound.iter().find(|(known, _)| *known == variable) {

@@ -192,7 +192,7 @@ fn encode(router: &Router, reply: Result<Reply, TableError>) -> Vec<u8> {
         (router.remote_error(error), table)
     });
     // The caller treats an empty reply as an unknown outcome.
-    postcard::to_stdvec(&reply).unwrap_or_default()
+    postcard::to_vec(&reply).unwrap_or_default()
 }
 
 struct GroupCall<'c> {
@@ -215,7 +215,7 @@ impl<'c> GroupCall<'c> {
     }
 
     async fn send(&self, peer: Peer) -> Result<Option<Reply>, TableError> {
-        let request = postcard::to_stdvec(&(self.group, &self.request));
+        let request = postcard::to_vec(&(self.group, &self.request));
         let request = request.map_err(|cause| StoreError::Encoding(cause.to_string()))?;
         let Some(reply) = peer.send(Protocol::Group, request).await? else { return Ok(None) };
         let reply: WireReply = postcard::from_bytes(&reply).map_err(|_| undecodable())?;

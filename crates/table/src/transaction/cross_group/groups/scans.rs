@@ -244,7 +244,7 @@ pub(crate) async fn search_here(
         Err(refused) => Reply::Refused(table.router.remote_error(refused)),
     });
     let reads = TableReads::of(&attempt, &table.owner()).map_err(|cause| table.explain(cause))?;
-    let reads = postcard::to_stdvec(&reads).map_err(|cause| StoreError::Encoding(cause.to_string()))?;
+    let reads = postcard::to_vec(&reads).map_err(|cause| StoreError::Encoding(cause.to_string()))?;
     Ok(Reply::Searched { reply, reads })
 }
 
