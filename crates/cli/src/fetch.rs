@@ -201,7 +201,10 @@ impl Fetch {
 fn headers(lines: &[String]) -> Result<HeaderMap, CliError> {
     let read = |line: &String| {
         let (name, value) = line.split_once(':')?;
-        Some((name.trim().parse::<HeaderName>().ok()?, value.trim().parse::<HeaderValue>().ok()?))
+        Some((
+            name.trim().parse::<HeaderName>().ok()?,
+            HeaderValue::from_bytes(value.trim().as_bytes()).ok()?,
+        ))
     };
     let bad = |line: &String| {
         CliError::Usage(format!("{line:?} is not a valid header; use the form \"Accept-Language: de\""))

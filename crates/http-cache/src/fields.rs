@@ -89,7 +89,7 @@ mod tests {
         for (name, lines, expected) in table {
             let mut headers = HeaderMap::new();
             for line in lines {
-                headers.append(name, line.parse().unwrap());
+                headers.append(name, line.as_bytes().try_into().unwrap());
             }
             normalise(&mut headers);
             let found: Vec<&str> = headers.get_all(name).iter().map(|line| line.to_str().unwrap()).collect();

@@ -6,7 +6,7 @@ use crate::cache;
 use crate::origin::Origin;
 
 pub(crate) fn single_header(name: &'static str, value: &str) -> HeaderMap {
-    HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())])
+    HeaderMap::from_iter([(name.parse().unwrap(), value.as_bytes().try_into().unwrap())])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
