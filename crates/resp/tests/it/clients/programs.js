@@ -37,7 +37,7 @@ async function jobs() {
 
 async function sessions() {
   const { createClient } = require('redis');
-  const { RedisStore } = require('connect-redis');
+  const { RedisStore } = await import('connect-redis');
   const client = await createClient({ url: `redis://127.0.0.1:${port}` }).connect();
   const store = new RedisStore({ client });
   await store.set('one', { cookie: {}, name: 'Ada' });

@@ -70,7 +70,8 @@ fn programs_in_python_work() {
 fn node() -> Command {
     let mut node = Command::new("node");
     if let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") {
-        node.env("NODE_PATH", PathBuf::from(modules));
+        // `import` ignores `NODE_PATH`, but looks for `node_modules` above the working directory, as `require` does.
+        node.current_dir(modules);
     }
     node
 }
