@@ -167,7 +167,7 @@ impl Client {
     fn perform(&mut self, found: Found, args: Args<'_>) -> Execution {
         let Some((place, command)) = found else { return Execution::Done(self.refuse_unknown(args)) };
         self.last = (place, None);
-        (self.refused, self.executor.proposed) = (false, false);
+        (self.refused, self.executor.in_flight) = (false, None);
         if let Some(answer) = self.admit(command, args) {
             return Execution::Done(answer);
         }

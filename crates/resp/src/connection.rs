@@ -222,7 +222,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 BatchEnd::Later(answering, slow) => {
                     let mut answers = VecDeque::from([InFlightReply::pending(answering, slow)]);
-                    let is_pipelined = std::mem::take(&mut self.client.executor.proposed);
+                    let is_pipelined = self.client.executor.in_flight.is_some();
                     let began = Instant::now();
                     if is_pipelined {
                         self.run_pipelined(&mut answers).await?;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::Either;
+use mnemon_store::TableId;
 use mnemon_table::{DATABASES, Table};
 
 use crate::answer::Answer;
@@ -23,7 +24,7 @@ use crate::command::{Command, Context, Family, Run};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
-use crate::routing::Caller;
+use crate::routing::{Caller, Order};
 use crate::script::run::Work;
 use crate::users::User;
 pub(crate) use admission::authorization::tables_of;
@@ -84,6 +85,19 @@ impl std::fmt::Debug for Execution {
     }
 }
 
+/// The commands of a pipeline whose replies are pending. Only commands of the same kind may join them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InFlight {
+    /// Commits on this node's replica of one group, which its log orders.
+    Commits {
+        first: TableId,
+        spans_tables: bool,
+    },
+    /// Scripts, or commands on a remote table, that will travel together.
+    Stretch,
+    OnPartitions(Order),
+}
+
 /// The kind of Redis server as which a port answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -142,8 +156,8 @@ pub(crate) struct Executor {
     pub(crate) local_writes: LocalWrites,
     /// Whether a table was accessed whose commits must be durable before replies are sent. The sender resets it.
     pub(crate) touched: bool,
-    /// Whether the last command's commit is in flight and ordered before later ones, which may therefore start.
-    pub(crate) proposed: bool,
+    /// Set if a client's command is in flight, and some later ones may start before its reply arrives.
+    pub(crate) in_flight: Option<InFlight>,
 }
 
 impl Executor {
@@ -165,7 +179,7 @@ impl Executor {
             lookups: Lookups::default(),
             local_writes: LocalWrites::default(),
             touched: false,
-            proposed: false,
+            in_flight: None,
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
 use outbox::{BATCHED_BYTES_MAX, CallKind, FirstAttempt};
-pub(crate) use pipeline::{Placed, Stretch, is_simple};
+pub(crate) use pipeline::{Order, Placed, Stretch, is_simple};
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
 /// The client on whose behalf commands are routed.

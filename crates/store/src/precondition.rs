@@ -27,7 +27,7 @@ pub struct Precondition<'l> {
     /// Stands for [`Check::of_request`]. Only a Raft replica evaluates it.
     pub request: Option<&'l RequestId>,
     /// Identifies the connection that has sent the operation without awaiting its earlier ones, or 0. While one of them waits
-    /// for a lock in a Raft group, so does this one.
+    /// for a lock on the same table in a Raft group, so does this one.
     pub pipeline: u64,
 }
 
@@ -35,6 +35,10 @@ impl Precondition<'_> {
     /// No preconditions.
     pub const NONE: Precondition<'static> =
         Precondition { schema_epoch: u64::MAX, lease: None, request: None, pipeline: 0 };
+
+    /// Added to [`pipeline`](Self::pipeline), makes an operation wait for the earlier ones on any table of its group.
+    /// Needs format level 19.
+    pub const ACROSS_TABLES: u64 = 1 << 63;
 
     /// The precondition for an operation prepared under the schema of this epoch.
     #[must_use]

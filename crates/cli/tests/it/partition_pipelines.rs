@@ -1,5 +1,4 @@
-//! Pipelines on partitions: commands on one key keep their order, while other commands run concurrently and
-//! partitions move.
+//! Pipelines on partitions: commands on one key keep their order while partitions move.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Transport for one Raft group: maps member IDs to nodes and sends messages to them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,9 +25,9 @@ use super::workers::class_of;
 /// Timeout for transferring one part of a snapshot.
 const PART_WITHIN: Duration = Duration::from_secs(60);
 
-/// Maps a group's member IDs to nodes, excluding this node.
+/// Maps a group's member IDs to nodes, excluding this node. It is ordered, so all nodes ask members in the same order.
 #[derive(Default)]
-pub(crate) struct MemberMap(RwLock<HashMap<MemberId, NodeId>>);
+pub(crate) struct MemberMap(RwLock<BTreeMap<MemberId, NodeId>>);
 
 impl MemberMap {
     /// A node's member ID. A restarted node may also be known by an earlier, lower ID.
@@ -39,7 +39,7 @@ impl MemberMap {
         self.0.read().get(&number).copied()
     }
 
-    pub(crate) fn all(&self) -> HashMap<MemberId, NodeId> {
+    pub(crate) fn all(&self) -> BTreeMap<MemberId, NodeId> {
         self.0.read().clone()
     }
 
@@ -52,7 +52,7 @@ impl MemberMap {
     }
 
     /// Replaces the mapping and returns the previous one.
-    fn replace(&self, nodes: HashMap<MemberId, NodeId>) -> HashMap<MemberId, NodeId> {
+    fn replace(&self, nodes: BTreeMap<MemberId, NodeId>) -> BTreeMap<MemberId, NodeId> {
         std::mem::replace(&mut *self.0.write(), nodes)
     }
 }
@@ -247,7 +247,7 @@ impl mnemon_replica::Links for GroupLinks {
 
     fn members_changed(&self, members: &[Member]) {
         let own = self.peers.own();
-        let others: HashMap<MemberId, NodeId> = members
+        let others: BTreeMap<MemberId, NodeId> = members
             .iter()
             .map(|member| (member.number, NodeId(member.node)))
             .filter(|(_, node)| *node != own)

@@ -32,8 +32,11 @@ impl ClusterTables {
         }
     }
 
+    /// All members, including this node, in the order in which they joined. The first is usually the main group's
+    /// leader. The order does not follow elections, because each change would split the queues of blocked clients.
     fn all_node_ids(&self) -> Vec<u128> {
-        self.controller.peers.members.all().into_values().map(|node| node.0).collect()
+        let Some(main) = self.controller.copies.get(GroupId::MAIN) else { return Vec::new() };
+        main.member.status().borrow().members.iter().map(|member| member.node).collect()
     }
 }
 

@@ -2,12 +2,13 @@
 //!
 //! The queue is part of the replicated state, so all nodes are served in log order, and a caller sees only a delay.
 //! Invariants: a proposal never overtakes an earlier one that conflicts with it, except that commits and
-//! redefinitions overtake lock requests. The commits of one pipeline on one table keep their order.
+//! redefinitions overtake lock requests. The commits of one pipeline keep their order on each table, and on
+//! all tables if they ask for it.
 
 use std::collections::BTreeSet;
 
 use mnemon_store::two_phase::{Claim, Claims, Stage, Step, TransactionId, Unfinished};
-use mnemon_store::{Check, Commit, GuardedChange, StoreError, TableId};
+use mnemon_store::{Check, Commit, GuardedChange, Precondition, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::lock_table::LockTable;
@@ -29,9 +30,9 @@ pub(super) struct LockQueue {
     /// Those of `claims` that do not belong to lock requests.
     #[serde(skip)]
     commit_claims: LockTable,
-    /// The pipelines that have a commit waiting, by table.
+    /// The pipelines that have a commit waiting, each with its tables.
     #[serde(skip)]
-    pipelines: BTreeSet<(TableId, Proposer, Option<u64>)>,
+    pipelines: BTreeSet<(Proposer, Option<u64>, TableId)>,
     #[serde(skip)]
     bytes: usize,
     /// Whether the current proposal may have ended a wait.
@@ -59,6 +60,11 @@ impl Waiting {
         self.lock.is_none() && self.head.pipeline != Some(0)
     }
 
+    /// The number of its pipeline, without the flag.
+    fn pipeline(&self) -> Option<u64> {
+        self.head.pipeline.map(|pipeline| pipeline & !Precondition::ACROSS_TABLES)
+    }
+
     /// Whether the proposal need not wait for lock requests. It cannot delay them, because it holds nothing once it is
     /// applied. Only proposals of format level 18 name a pipeline, and older ones must be applied as older nodes apply
     /// them.
@@ -74,21 +80,28 @@ impl LockQueue {
             self.commit_claims.insert(&waiting.claims);
         }
         if waiting.is_pipelined() {
-            let ProposalHead { proposer, pipeline, .. } = waiting.head;
+            let (proposer, pipeline) = (waiting.head.proposer, waiting.pipeline());
             self.pipelines
-                .extend(waiting.claims.tables().into_iter().map(|table| (table, proposer, pipeline)));
+                .extend(waiting.claims.tables().into_iter().map(|table| (proposer, pipeline, table)));
         }
         self.bytes += waiting.body.len();
         self.waiting.push(waiting);
     }
 
     fn must_wait(&self, held: &LockTable, new: &Waiting) -> bool {
-        let has =
-            |claim: &Claim, pipeline| self.pipelines.contains(&(claim.table, new.head.proposer, pipeline));
         let earlier = if new.overtakes_lock_requests() { &self.commit_claims } else { &self.claims };
         held.conflict(&new.claims).or_else(|| earlier.conflict(&new.claims)).is_some()
-            || new.is_pipelined()
-                && new.claims.iter().any(|claim| has(claim, new.head.pipeline) || has(claim, None))
+            || new.is_pipelined() && self.has_predecessor(new)
+    }
+
+    /// Whether an earlier commit of the proposal's pipeline is waiting.
+    fn has_predecessor(&self, new: &Waiting) -> bool {
+        let (proposer, pipeline) = (new.head.proposer, new.pipeline());
+        let spans_tables = pipeline != new.head.pipeline;
+        let any_table = (proposer, pipeline, TableId(0))..=(proposer, pipeline, TableId(u32::MAX));
+        let has = |claim: &Claim, pipeline| self.pipelines.contains(&(proposer, pipeline, claim.table));
+        spans_tables && self.pipelines.range(any_table).next().is_some()
+            || new.claims.iter().any(|claim| has(claim, pipeline) || has(claim, None))
     }
 
     /// Whether a commit is queued behind a lock request that it may overtake.

@@ -6,7 +6,7 @@ use super::Client;
 use crate::answer::Answer;
 use crate::command::script::{parse_script_call, unknown_script};
 use crate::command::sentinel::SENTINEL_COMMANDS;
-use crate::command::{Command, Found, Run, connection, find, flag};
+use crate::command::{Command, Family, Found, Run, connection, find, flag};
 use crate::executor::admission::unknown_command;
 use crate::executor::{Executor, Mode};
 use crate::host::Host;
@@ -25,9 +25,12 @@ impl Client {
         if matches!(command.run, Run::Script(_)) && is_sequence(args) {
             return Some(self.refuse(command, unknown_script()));
         }
-        let Executor { host, database, local_writes, .. } = &mut self.executor;
+        let Executor { host, database, local_writes, freshness, mode, .. } = &mut self.executor;
         if host.catalog.has_groups() {
             local_writes.record(&host.catalog, database, command, args);
+            if *mode != Mode::Cluster {
+                freshness.begin_command(command.family != Family::Connection);
+            }
         }
         if (self.needs_extra_checks || host.is_over_memory() || host.catalog.has_closed_tables())
             && let Some(answer) = self.intercept(command, args)

@@ -1,8 +1,7 @@
-//! Starts a client's commands while earlier replies are pending. On partitions, commands on different hash slots run
-//! concurrently, locally or on other nodes.
+//! Starts a client's commands while earlier replies are pending, if that keeps their [`Order`].
 //!
-//! Invariant: commands on one slot take effect in order, as in Redis Cluster. Simple commands on strong partitions join
-//! a [`Stretch`], which keeps their order. Any other command waits until its slots have none in flight.
+//! Simple commands on strong partitions join a [`Stretch`], which keeps their order. Any other command waits until none
+//! of the commands that it must follow is in flight.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,12 +12,11 @@ use mnemon_table::schema::Consistency;
 use super::Client;
 use super::aside::LARGE_WRITE_BYTES;
 use super::backpressure::Backpressure;
-use crate::command::argument::arg;
 use crate::command::timeout::blocking_timeout;
-use crate::command::{Command, Family, Found, Run, flag, pop_size};
-use crate::executor::{Execution, Executor, OnPartition, Route};
+use crate::command::{Command, Found, Run, flag, pop_size};
+use crate::executor::{Execution, Executor, InFlight, OnPartition, Route};
 use crate::protocol::Args;
-use crate::routing::{Placed, Stretch, is_simple};
+use crate::routing::{Order, Placed, Stretch, is_simple};
 
 /// Maximum number of single forwarded commands in flight per client. Their replies are buffered in memory,
 /// regardless of size.
@@ -31,8 +29,6 @@ pub(crate) struct Pipeline {
     pub(crate) is_followed: bool,
     /// The slots of the commands that have started.
     slots: BTreeSet<u16>,
-    /// The partitioned tables that the commands name.
-    tables: Vec<Box<[u8]>>,
     forwarded: usize,
     /// The commands that will travel together.
     stretch: Option<Stretch>,
@@ -43,7 +39,6 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     fn clear(&mut self) {
         self.slots.clear();
-        self.tables.clear();
         (self.forwarded, self.stretch, self.has_sent_stretch) = (0, None, false);
     }
 
@@ -52,20 +47,6 @@ impl Pipeline {
         if let Some(stretch) = self.stretch.take() {
             self.slots.extend(stretch.send());
             self.has_sent_stretch = true;
-        }
-    }
-
-    /// Whether a command uses a table or database that may have been partitioned when a pending command on it started.
-    fn has_table_of(&self, command: &Command, args: Args<'_>) -> bool {
-        match command.family {
-            Family::Table => self.tables.iter().any(|table| **table == *arg(args, 1)),
-            _ => !self.slots.is_empty() || self.stretch.is_some(),
-        }
-    }
-
-    fn add_table_of(&mut self, command: &Command, args: Args<'_>) {
-        if command.family == Family::Table && !self.has_table_of(command, args) {
-            self.tables.push(arg(args, 1).into());
         }
     }
 
@@ -124,7 +105,7 @@ impl Pipeline {
         let caller = (self.is_followed && executor.host.catalog.has_groups()).then(|| executor.caller())?;
         let mut stretch = Stretch::for_command(caller, command, args)?;
         let answering = stretch.push(command, args);
-        (self.stretch, executor.proposed) = (Some(stretch), true);
+        (self.stretch, executor.in_flight) = (Some(stretch), Some(InFlight::Stretch));
         Some(Execution::Later(answering))
     }
 
@@ -135,17 +116,22 @@ impl Pipeline {
         if let Some(redirection) = replica.is_none().then(|| executor.redirection(on)).flatten() {
             return Execution::Done(redirection);
         }
+        let order = order_of(executor, on);
         if let Some(execution) =
             self.is_followed.then(|| self.join_stretch(executor, on, replica.as_deref())).flatten()
         {
-            executor.proposed = true;
+            executor.in_flight = Some(InFlight::OnPartitions(order));
             return execution;
         }
-        replica.and_then(|replica| self.start_here(executor, on, &replica)).unwrap_or_else(|| {
-            // Do not pipeline other commands after a script, because it may access keys that it does not declare.
-            executor.proposed = matches!(on.command.run, Run::Data(_));
-            self.forward(executor, on)
-        })
+        let here = replica.and_then(|replica| self.start_here(executor, on, &replica));
+        // A script may access keys that it does not declare, and a local command may be submitted only when it is polled.
+        let has_started = if here.is_some() {
+            executor.in_flight.is_some()
+        } else {
+            matches!(on.command.run, Run::Data(_))
+        };
+        executor.in_flight = (has_started && order == Order::Slot).then_some(InFlight::OnPartitions(order));
+        here.unwrap_or_else(|| self.forward(executor, on))
     }
 
     /// Starts a command while others are in flight. Returns `None` if it must wait for them.
@@ -156,8 +142,10 @@ impl Pipeline {
         on: &OnPartition<'_>,
     ) -> Option<Execution> {
         let replica = executor.host.catalog.directory().partition_here(on.name());
+        let order = order_of(executor, on);
         // A Redis Cluster client is redirected once the earlier commands have completed.
-        if on.command.waits != 0
+        if executor.in_flight != Some(InFlight::OnPartitions(order))
+            || on.command.waits != 0
             || self.has_started(&on.slots)
             || replica.is_none() && executor.speaks_cluster()
         {
@@ -166,7 +154,12 @@ impl Pipeline {
         if let Some(execution) = self.join_stretch(executor, on, replica.as_deref()) {
             return Some(execution);
         }
-        if self.has_collected(&on.slots) || self.stretch.as_ref().is_some_and(Stretch::is_full) {
+        let is_stale_read =
+            replica.is_some() && on.command.has(flag::READONLY) && executor.freshness.allows_stale_reads;
+        if order == Order::Connection && !is_stale_read
+            || self.has_collected(&on.slots)
+            || self.stretch.as_ref().is_some_and(Stretch::is_full)
+        {
             return None;
         }
         if let Some(replica) = replica {
@@ -191,16 +184,22 @@ impl Pipeline {
         replica: Option<&Table>,
     ) -> Option<Execution> {
         let OnPartition { command, args, ref slots, ref of, index } = *on;
-        let must_wait = |replica| self.has_collected(slots) || would_stall(executor, on, replica);
+        let order = order_of(executor, on);
+        let follows_stretch = match order {
+            Order::Connection if self.has_sent_stretch => return None,
+            Order::Connection => self.stretch.is_some(),
+            Order::Slot => self.has_collected(slots),
+        };
+        let must_wait = |replica| follows_stretch || would_stall(executor, on, replica);
         let local_read = replica.filter(|_| command.has(flag::READONLY));
         let may_join = of.partition_layout.consistency == Consistency::Strong
             && local_read.is_none_or(|replica| !executor.freshness.allows_stale_reads && must_wait(replica))
             && !self.stretch.as_ref().is_some_and(Stretch::is_full)
+            && args.extent() <= order.command_bytes_max()
             && is_simple(&executor.host, executor.number, (command, args), replica.is_some());
         let group = may_join.then(|| executor.host.catalog.directory().group_of(on.name()))??;
-        self.add_table_of(command, args);
         if self.stretch.is_none() {
-            self.stretch = Some(Stretch::on_partitions(executor.caller()));
+            self.stretch = Some(Stretch::on_partitions(executor.caller(), order));
         }
         let stretch = self.stretch.as_mut()?;
         Some(Execution::Later(stretch.push_to_partition(command, args, &Placed { of, index, group, slots })))
@@ -215,18 +214,21 @@ impl Pipeline {
     ) -> Option<Execution> {
         let execution = executor.try_replica(on, replica)?;
         if matches!(execution, Execution::Later(_)) {
-            self.add_table_of(on.command, on.args);
             self.slots.extend(&on.slots);
         }
         Some(execution)
     }
 
     fn forward(&mut self, executor: &Executor, on: &OnPartition<'_>) -> Execution {
-        self.add_table_of(on.command, on.args);
         self.slots.extend(&on.slots);
         self.forwarded += 1;
         Execution::Later(executor.routed(on.command, on.args).forward(&on.of, on.index))
     }
+}
+
+fn order_of(executor: &Executor, on: &OnPartition<'_>) -> Order {
+    let is_strong = on.of.partition_layout.consistency == Consistency::Strong;
+    if is_strong && !executor.speaks_cluster() { Order::Connection } else { Order::Slot }
 }
 
 /// Whether a read on this node's replica would hold up the later commands, which may need other groups.
@@ -275,8 +277,6 @@ impl Client {
                 Some(Execution::Later(stretch.push(command, args)))
             }
             Some(on) => self.pipeline.begin_pipelined(&mut self.executor, &mut self.backpressure, &on),
-            // The table's partitions have been merged, and an earlier write may still be retried on it.
-            None if self.pipeline.has_table_of(command, args) => None,
             None => self.executor.propose(command, args),
         }
     }
@@ -284,7 +284,7 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_store::SystemClock;
+    use mnemon_store::{GroupId, SystemClock, TableId};
     use mnemon_testkit::Late;
 
     use super::*;
@@ -293,16 +293,22 @@ mod tests {
     use crate::protocol::ArgsBuf;
 
     #[tokio::test]
-    async fn a_write_to_a_merged_table_waits_for_the_writes_to_its_partitions() {
+    async fn a_write_follows_only_the_commits_of_its_own_group() {
         let (catalog, _late) = Late::catalog(Box::new(SystemClock));
         let mut client = Client::new(Arc::new(Host::new(catalog, Settings::default())), "a test");
         let create: ArgsBuf = "T.CREATE t ATTRS id,v".split(' ').collect();
         assert!(!client.executor.answer(create.as_args()).await.is_error());
+        let first = client.executor.database.id();
+        let commits = |first, spans_tables| InFlight::Commits { first, spans_tables };
         let write: ArgsBuf = "T.WRITE t [1,2]".split(' ').collect();
-        let (found, args) = (find_with_index(b"T.WRITE"), write.as_args());
-        client.pipeline.add_table_of(found.unwrap().1, args);
-        assert!(client.execute_pipelined(found, args).is_none());
-        client.pipeline.replies_arrived(&mut client.executor);
-        assert!(client.execute_pipelined(found, args).is_some());
+        for (before, after) in [
+            (InFlight::OnPartitions(Order::Slot), None),
+            (commits(TableId::of_group(GroupId(1), 1), false), None),
+            (commits(first, false), Some(commits(first, true))),
+        ] {
+            client.executor.in_flight = Some(before);
+            let started = client.execute_pipelined(find_with_index(b"T.WRITE"), write.as_args());
+            assert_eq!(started.and(client.executor.in_flight), after, "{before:?}");
+        }
     }
 }

@@ -143,8 +143,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             input.consume(consumed);
             answers.push_back(InFlightReply { answering, slow });
         }
-        // Clear the flag for in-flight commits, because their replies are already in `answers`.
-        client.executor.proposed = false;
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
         stop
     }

@@ -3,10 +3,11 @@
 //!
 //! Such a *stretch* is divided into batches, each with reads, writes or scripts for one group (`pipeline/batch.rs`).
 //!
-//! Invariant: commands take effect in order if they have the same hash slot, or the same unpartitioned table. They are
-//! in one batch, or the later one is in a later *phase*, which starts once all earlier batches have their replies.
+//! Invariant: two commands that must keep their [`Order`] share a commit, or the later one is in a later *phase*, which
+//! starts once all earlier batches have their replies.
 
 mod batch;
+mod joining;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +17,12 @@ use futures_util::future::join_all;
 use mnemon_platform::waits::Wait;
 use mnemon_store::{GroupId, Op};
 use mnemon_table::Partitioned;
-use mnemon_table::router::{Address, Destination};
+use mnemon_table::router::{Address, Destination, Outcome, Rejected};
 use tokio::sync::oneshot;
 
 use super::outbox::{BATCHED_BYTES_MAX, CALLS_MAX};
 use super::{Caller, tables_to_reach, with_partition_name};
+use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Context, Family, Plan, Run, flag};
 use crate::executor::PendingReply;
@@ -33,6 +35,25 @@ use batch::{Batch, Kind, lost_reply};
 const STRETCH_BYTES: usize = 256 << 10;
 /// The most scripts in a stretch. They count as one in a lane, and delay the scripts of other clients.
 const SCRIPTS_MAX: usize = 16;
+
+/// The commands on partitions that take effect in the order in which they were sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// All of them.
+    Connection,
+    /// Those on the same hash slot. This applies on the Redis Cluster port, and to eventual partitions.
+    Slot,
+}
+
+impl Order {
+    /// The size of the largest command in a stretch. A larger one runs alone, which with `Connection` delays the next.
+    pub(crate) fn command_bytes_max(self) -> usize {
+        match self {
+            Self::Connection => STRETCH_BYTES,
+            Self::Slot => BATCHED_BYTES_MAX,
+        }
+    }
+}
 
 /// Commands that have not been sent yet.
 pub(crate) struct Stretch {
@@ -53,7 +74,7 @@ impl std::fmt::Debug for Stretch {
 
 /// Determines which commands can join a stretch.
 enum Scope {
-    Partitions,
+    Partitions(Order),
     Table(Address),
     Scripts(Footprint),
 }
@@ -95,7 +116,7 @@ pub(crate) fn is_simple(
     is_here: bool,
 ) -> bool {
     let (Run::Data(plan), catalog) = (command.run, &host.catalog) else { return false };
-    if command.waits != 0 || args.extent() > BATCHED_BYTES_MAX {
+    if command.waits != 0 {
         return false;
     }
     if command.family == Family::Table {
@@ -127,7 +148,8 @@ impl Scope {
         let [table] = tables_to_reach(command, args, *database).try_into().ok()?;
         let to = Destination::whole(table);
         let group = directory.remote_group(to.name()).and(directory.raft_group(&to))?;
-        is_simple(host, *database, (command, args), false).then_some(Self::Table(Address { to, group }))
+        let fits = args.extent() <= BATCHED_BYTES_MAX && is_simple(host, *database, (command, args), false);
+        fits.then_some(Self::Table(Address { to, group }))
     }
 }
 
@@ -137,8 +159,8 @@ impl Stretch {
     }
 
     /// An empty stretch for [`push_to_partition`](Self::push_to_partition).
-    pub(crate) fn on_partitions(caller: Caller) -> Self {
-        Self::new(caller, Scope::Partitions)
+    pub(crate) fn on_partitions(caller: Caller, order: Order) -> Self {
+        Self::new(caller, Scope::Partitions(order))
     }
 
     /// An empty stretch that [accepts](Self::accepts) this command, unless that must travel alone.
@@ -148,7 +170,7 @@ impl Stretch {
 
     /// Whether no other command may start before the stretch has its replies.
     pub(crate) fn is_exclusive(&self) -> bool {
-        !matches!(self.scope, Scope::Partitions)
+        !matches!(self.scope, Scope::Partitions(_))
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -195,9 +217,14 @@ impl Stretch {
         on: &Placed<'_>,
     ) -> PendingReply {
         let kind = Kind::of(command, on.group, Some(on.of));
-        let earlier = on.slots.iter().filter_map(|slot| Some(&self.batches[*self.last_batches.get(slot)?]));
-        let phase = earlier.map(|batch| batch.phase + usize::from(batch.kind != kind)).max().unwrap_or(0);
-        let known = self.batches.iter().position(|batch| batch.phase == phase && batch.kind == kind);
+        let phase_after = |batch: &Batch| batch.phase + usize::from(batch.kind != kind);
+        let phase = if matches!(self.scope, Scope::Partitions(Order::Slot)) {
+            let earlier = on.slots.iter().filter_map(|slot| self.last_batches.get(slot));
+            earlier.map(|position| phase_after(&self.batches[*position])).max().unwrap_or(0)
+        } else {
+            self.batches.last().map_or(0, phase_after)
+        };
+        let known = self.batches.iter().rposition(|batch| batch.phase == phase && batch.kind == kind);
         let position = known.unwrap_or_else(|| {
             self.batches.push(Batch::new(kind, phase, on.of.destination(on.index)));
             self.batches.len() - 1
@@ -220,15 +247,35 @@ impl Stretch {
 
     /// Starts the commands, and returns their hash slots.
     pub(crate) fn send(self) -> impl Iterator<Item = u16> {
-        let Self { caller, mut batches, last_batches, .. } = self;
+        let Self { caller, scope, mut batches, last_batches, .. } = self;
+        let may_join = matches!(scope, Scope::Partitions(Order::Connection)) && batches.len() > 1;
         tokio::spawn(async move {
-            batches.sort_by_key(|batch| batch.phase);
-            while let Some(phase) = batches.first().map(|first| first.phase) {
-                let count = batches.partition_point(|batch| batch.phase == phase);
-                join_all(Vec::from_iter(batches.drain(..count).map(|batch| batch.run(&caller)))).await;
+            if may_join {
+                batches = Box::pin(joining::run(&caller, batches)).await;
             }
+            run_phases(&caller, batches).await;
         });
         last_batches.into_keys()
+    }
+}
+
+/// Runs batches phase by phase. Those for a group without a quorum share one wait for it.
+async fn run_phases(caller: &Caller, mut batches: Vec<Batch>) {
+    let mut outages = BTreeMap::<GroupId, Answer>::new();
+    batches.sort_by_key(|batch| batch.phase);
+    while let Some(phase) = batches.first().map(|first| first.phase) {
+        let count = batches.partition_point(|batch| batch.phase == phase);
+        let mut running = Vec::with_capacity(count);
+        for batch in batches.drain(..count) {
+            let group = batch.kind.group();
+            match group.and_then(|group| outages.get(&group)) {
+                Some(outage) => batch.reply(&mut std::iter::repeat(outage.clone())),
+                None => running.push(batch.run(caller).map(move |outage| group.zip(outage))),
+            }
+        }
+        let failed = join_all(running).await.into_iter().flatten();
+        outages
+            .extend(failed.filter(|(_, outage)| outage.outcome() == Outcome::Rejected(Rejected::NoQuorum)));
     }
 }
 
@@ -239,6 +286,10 @@ impl Kind {
             group,
             layout: layout.map(batch::Layout::of),
         }
+    }
+
+    fn group(&self) -> Option<GroupId> {
+        if let Self::Commands { group, .. } = self { Some(*group) } else { None }
     }
 }
 

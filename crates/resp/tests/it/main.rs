@@ -15,6 +15,7 @@ mod cross_group;
 mod differential;
 mod disc;
 mod moves;
+mod order;
 mod protocol;
 mod replica;
 mod server;

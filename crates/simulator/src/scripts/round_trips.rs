@@ -73,8 +73,9 @@ async fn check_commands(cluster: &Rc<Cluster>) {
     let leader = leader_of(cluster, "db2").await;
     for (what, node, database, commands, expected) in [
         ("16 SETs on their leader", leader, "2", each("SET k# v"), 1),
-        ("16 SETs in three groups", OBSERVER, "3", each("SET k# v"), 2),
-        ("16 GETs in three groups", OBSERVER, "3", each("GET k#"), 1),
+        // These are transactions, like `MSET` and `MGET`.
+        ("16 SETs in three groups", OBSERVER, "3", each("SET k# v"), 6),
+        ("16 GETs in three groups", OBSERVER, "3", each("GET k#"), 2),
         ("16 SETs without a replica", REMOTE, "1", each("SET k# v"), 2),
         ("16 GETs without a replica", REMOTE, "1", each("GET k#"), 1),
         ("MGET in one group", leader, "2", all("MGET", "k#"), 0),

@@ -271,6 +271,12 @@ impl Catalog {
         (!is_transaction).then(|| self.submit_explained(&mut commit))
     }
 
+    /// Whether pipelined commits may use [`ACROSS_TABLES`](mnemon_store::Precondition::ACROSS_TABLES).
+    #[must_use]
+    pub fn can_order_across_tables(&self) -> bool {
+        self.router.has_level(mnemon_control::FormatLevel::SAFE_DEFAULTS)
+    }
+
     /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated
     /// schema. Read the epoch first, then the schemas, and pass it to `epoch_checks`. Costs one memory
     /// load.

@@ -2,7 +2,7 @@
 
 use mnemon_store::receipts::RequestId;
 use mnemon_store::{
-    Fence, GuardedChange, Kind, ManualClock, NewTable, Op, StoreConfig, TableOp, TableOptions,
+    Fence, GuardedChange, Kind, ManualClock, NewTable, Op, Precondition, StoreConfig, TableOp, TableOptions,
 };
 
 use super::*;
@@ -59,17 +59,21 @@ impl Group {
             index: 0,
             answers: BTreeMap::new(),
         };
-        let (name, spec) = ("db1".to_owned(), TableOptions::new(Kind::Set));
-        group.propose(Body::Table(NewTable {
+        group.create(TABLE);
+        group
+    }
+
+    fn create(&mut self, table: TableId) {
+        let (name, spec) = (format!("db{}", table.number()), TableOptions::new(Kind::Set));
+        self.propose(Body::Table(NewTable {
             name,
-            number: Some(1),
+            number: Some(table.number()),
             version: 1,
             spec,
             indexes: Vec::new(),
             definition: Vec::new(),
         }));
-        group.propose(Body::Guarded(GuardedChange::Open(TABLE)));
-        group
+        self.propose(Body::Guarded(GuardedChange::Open(table)));
     }
 
     /// Returns the proposal's number.
@@ -160,6 +164,28 @@ fn only_its_own_pipeline_waits_behind_a_locked_row() {
     assert_eq!(["own", "other", "alone"].map(|key| group.value(key)), ["", "x", "x"]);
     group.step(resolve(1, true)).unwrap();
     assert_eq!(["k", "own"].map(|key| group.value(key)), ["abb", "x"]);
+}
+
+#[test]
+fn a_pipeline_across_tables_waits_behind_its_locked_row() {
+    let (mut group, other) = (Group::new(), TableId::of_group(GroupId(1), 2));
+    group.create(other);
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    group.propose_in(Some(7), Body::Commit(append("k", "b")));
+    let across = Precondition::ACROSS_TABLES;
+    // Without the flag, the commit is from format level 18.
+    let numbers = [(7, "old"), (8 | across, "other"), (7 | across, "own")].map(|(pipeline, key)| {
+        let mut commit = append(key, "x");
+        commit.ops[0].table = other;
+        group.propose_in(Some(pipeline), Body::Commit(commit))
+    });
+    let applied =
+        |group: &Group| numbers.map(|number| matches!(group.answers[&number], Answer::Commit(Ok(_))));
+    assert_eq!(applied(&group), [true, true, false]);
+    group.machine.transactions = decode(&encode(&group.machine.transactions).unwrap()).unwrap();
+    group.machine.transactions.rebuild_locks();
+    group.step(resolve(1, true)).unwrap();
+    assert_eq!((group.value("k").as_str(), applied(&group)), ("ab", [true; 3]));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Read barriers. Before a command reads rows, the local replica has caught up with everything that was
 //! committed when the command arrived.
 //!
-//! This is checked once per group for all commands that arrived together. A database may move to another group
-//! during the check.
+//! Commands that arrived together share a check for as long as they stay in one group. After a command on other rows, the
+//! replica may be behind the state that this command has seen. A database may move to another group during the check.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -36,13 +36,41 @@ pub(crate) struct Freshness {
     running: Option<Source>,
     finished: Vec<(Source, Result<(), TableError>)>,
     /// For each group, the log index up to which reads wait for prepared transactions. Later ones are concurrent
-    /// with the reads, and waiting for them too could starve a read.
+    /// with the reads, and waiting for them too could starve a read. Each of a client's commands has its own.
     prepared_until: BTreeMap<Source, u64>,
     /// Set while a command waits for prepared transactions. An error concerns only that command.
     lock_wait: Option<Result<(), TableError>>,
+    /// The group of the latest command that has entered one.
+    group: Option<GroupSlot>,
+    /// Whether the current command may use rows, but has not entered a group.
+    is_outside: bool,
+    /// Whether the next command is the current one again, after a wait.
+    is_resuming: bool,
 }
 
 impl Freshness {
+    /// Keeps a command from taking effect before the earlier ones of its connection. Without this call, commands share
+    /// all checks.
+    #[inline]
+    pub(crate) fn begin_command(&mut self, may_use_rows: bool) {
+        if std::mem::take(&mut self.is_resuming) {
+            return;
+        }
+        if std::mem::replace(&mut self.is_outside, may_use_rows) {
+            self.keep_only_outages();
+        }
+        self.prepared_until.clear();
+    }
+
+    /// Records the group of the current command. Only its first call discards checks, so a command on several groups ends.
+    #[inline]
+    pub(crate) fn enter(&mut self, group: Option<GroupSlot>) {
+        if std::mem::take(&mut self.is_outside) && self.group != group {
+            self.keep_only_outages();
+        }
+        self.group = group;
+    }
+
     /// Discards the results of earlier checks, except for the groups that had no quorum. Checking those again
     /// would cost the remaining commands another timeout.
     pub(crate) fn keep_only_outages(&mut self) {
@@ -60,7 +88,8 @@ impl Freshness {
     }
 
     pub(crate) fn has_checked(&self, table: &Table) -> bool {
-        self.finished.iter().any(|(checked, _)| *checked == source_of(table))
+        let is_valid = |result: &Result<(), TableError>| result.is_err() || self.group == table.id().slot();
+        self.finished.iter().any(|(checked, result)| *checked == source_of(table) && is_valid(result))
     }
 
     /// The reply for a command whose check has failed; `None` if the check at `index` has passed.
@@ -85,6 +114,7 @@ impl Freshness {
 
     /// Records the result of waiting for [`Execution::Behind`]. The caller must then run the command again.
     pub(crate) fn caught_up(&mut self, answer: Result<(), TableError>) {
+        self.is_resuming = true;
         if let Some(source) = self.running.take() {
             self.finished.push((source, answer));
         } else if self.lock_wait.take().is_some() {
@@ -97,6 +127,7 @@ impl Freshness {
         if self.allows_stale_reads {
             return None;
         }
+        self.enter(table.id().slot());
         let (source, finished) = (source_of(table), &mut self.finished);
         let index = match finished.iter().position(|(checked, _)| *checked == source) {
             Some(index) => index,
@@ -152,6 +183,28 @@ mod tests {
     use mnemon_store::StoreError;
 
     use super::*;
+
+    #[test]
+    fn commands_share_a_check_only_while_they_stay_in_its_group() {
+        let [own, other] = [1, 2].map(|slot| Some(GroupSlot(slot)));
+        // A `SELECT`, a command on the same group, one on another group, and one on local rows.
+        for (uses_rows, group, is_shared) in
+            [(false, None, true), (true, own, true), (true, other, false), (true, None, false)]
+        {
+            let mut freshness = Freshness::default();
+            freshness.begin_command(true);
+            freshness.enter(own);
+            freshness.running = Some((own, false));
+            freshness.caught_up(Ok(()));
+            for (uses_rows, group) in [(true, own), (uses_rows, group), (true, own)] {
+                freshness.begin_command(uses_rows);
+                if group.is_some() {
+                    freshness.enter(group);
+                }
+            }
+            assert_eq!(freshness.finished.len(), usize::from(is_shared), "{uses_rows} {group:?}");
+        }
+    }
 
     #[test]
     fn only_a_missing_quorum_is_remembered_after_a_forwarded_command() {

@@ -1,30 +1,47 @@
 //! Commands on strongly consistent tables. Reads see every write already acknowledged to any client on any
 //! node. Writes are pipelined: the next is submitted before the previous reply arrives.
 //!
-//! Invariants: writes are applied in command order. A command that reads rows, depends on them, or may have
-//! to yield to a transaction therefore waits for all earlier replies.
+//! Invariants: writes are applied in command order. A command that reads rows, depends on them, writes to another
+//! group, or may have to yield to a transaction therefore waits for all earlier replies.
 
 use std::sync::Arc;
 
-use mnemon_store::{Check, CommitResult, Op, Outcome, Precondition};
+use mnemon_store::{Check, CommitResult, Op, Outcome, Precondition, TableId};
 use mnemon_table::{LocalTable, Submitted, Table, epoch_checks};
 
 use super::settling::{settle_many, settle_one, settle_pending};
 use crate::command::{Command, Plan, Run, Target};
 use crate::error_reply;
-use crate::executor::{Execution, Executor, Origin};
+use crate::executor::{Execution, Executor, InFlight, Origin};
 use crate::protocol::Args;
 
 impl Executor {
-    /// Submits a write-only command if its commit is asynchronous. Otherwise does nothing.
+    /// Submits a write-only command if its group can order it after the commits in flight. Otherwise does nothing.
     pub(crate) fn propose(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         let Run::Data(plan) = command.run else { return None };
+        let Some(InFlight::Commits { first, .. }) = self.in_flight else { return None };
         let context = self.context();
         let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());
         if self.strongly_consistent_table(&plan).is_none() || reads_rows(&plan) {
             return None;
         }
+        let table = self.first_written(&plan)?;
+        if table != first {
+            if table.slot() != first.slot() || !self.host.catalog.can_order_across_tables() {
+                return None;
+            }
+            self.in_flight = Some(InFlight::Commits { first, spans_tables: true });
+        }
         self.submit(plan, args, epoch).ok()
+    }
+
+    /// The table of a plan's first operation.
+    fn first_written(&self, plan: &Plan<'_>) -> Option<TableId> {
+        match plan {
+            Plan::One(target, ..) => Some(self.table_ref(target).id()),
+            Plan::Many(_, ops, _) => ops.first().map(|op| op.table),
+            _ => None,
+        }
     }
 
     /// Runs a plan on a strongly consistent table. Returns the plan if it should take the ordinary local
@@ -85,7 +102,14 @@ impl Executor {
     /// transaction that has priority on its rows.
     fn submit<'a>(&mut self, plan: Plan<'a>, args: Args<'_>, epoch: u64) -> Result<Execution, Plan<'a>> {
         // Only a client sends commands without awaiting its earlier ones.
-        let pipeline = if let Origin::Client(id) = self.origin { id } else { 0 };
+        let pipeline = match (&self.origin, self.in_flight) {
+            (Origin::Client(id), Some(InFlight::Commits { spans_tables: true, .. })) => {
+                id | Precondition::ACROSS_TABLES
+            }
+            (Origin::Client(id), _) => *id,
+            _ => 0,
+        };
+        let first = self.first_written(&plan);
         let execution = match plan {
             Plan::One(target, op, finish) => {
                 let table = match &target {
@@ -122,7 +146,10 @@ impl Executor {
             }
             other => return Err(other),
         };
-        self.proposed = matches!(execution, Execution::Later(_));
+        if let (None, Some(first), Execution::Later(_)) = (self.in_flight, first, &execution) {
+            self.freshness.enter(first.slot());
+            self.in_flight = Some(InFlight::Commits { first, spans_tables: false });
+        }
         Ok(execution)
     }
 

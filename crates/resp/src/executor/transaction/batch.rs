@@ -51,10 +51,13 @@ impl Batch<'_> {
                     replica.catch_up().await?;
                 }
                 let batch = Batch { caller: &caller, to: &to, only_reads, tracked };
-                let Some((pieces, submitted)) = batch.submit(&replica, &queue)? else { return Ok(UNFIT) };
+                let Some((pieces, is_read, submitted)) = batch.submit(&replica, &queue)? else {
+                    return Ok(UNFIT);
+                };
                 let (applied, mut lookups) = (submitted.await?, Lookups::default());
-                if only_reads && replica.is_database() {
-                    lookups.note_all(&applied.outcomes);
+                if replica.is_database() {
+                    let reads = applied.outcomes.chunks(1).zip(is_read).filter(|(_, is_read)| *is_read);
+                    reads.for_each(|(outcome, _)| lookups.note_all(outcome));
                     caller.host.stats.count_routed(&mut lookups);
                 }
                 Ok(answer_all(&queue, pieces, applied))
@@ -89,6 +92,7 @@ impl Batch<'_> {
         };
         let is_in_group = |table: &Arc<Table>| table.id().slot() == replica.id().slot();
         let Some(tables) = tables.filter(|tables| tables.iter().all(is_in_group)) else { return Ok(None) };
+        let is_read = Vec::from_iter(ops.iter().map(|op| op.op.is_read()));
         let submitted = if ops.is_empty() {
             CommitResult::Ready(Ok(Applied::default()))
         } else if !self.only_reads {
@@ -100,9 +104,9 @@ impl Batch<'_> {
             let Some(read) = read.filter(|_| have_stayed(&tables)) else { return Ok(None) };
             read
         };
-        Ok(Some((pieces, submitted)))
+        Ok(Some((pieces, is_read, submitted)))
     }
 }
 
-/// The planned replies, and the result of the operations.
-type Started = (Vec<PlannedReply>, CommitResult<Result<Applied, TableError>>);
+/// The planned replies, whether each operation is a read, and the result of the operations.
+type Started = (Vec<PlannedReply>, Vec<bool>, CommitResult<Result<Applied, TableError>>);

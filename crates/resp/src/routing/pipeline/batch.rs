@@ -26,7 +26,7 @@ use crate::script::sequence;
 /// Only commands of the same kind share a batch.
 #[derive(PartialEq)]
 pub(super) enum Kind {
-    /// Reads do not travel with writes, because only the replies to reads may be refused for their size.
+    /// Reads do not travel to another node with writes, because only the replies to reads may be refused for their size.
     Commands {
         only_reads: bool,
         group: GroupId,
@@ -54,7 +54,7 @@ pub(super) struct Batch {
     pub(super) kind: Kind,
     pub(super) phase: usize,
     /// The destination of the first command.
-    to: Destination,
+    pub(super) to: Destination,
     /// [`BATCH`], followed by the commands. Those on a partitioned table name their partitions.
     commands: Vec<ArgsBuf>,
     replies: Vec<oneshot::Sender<Answer>>,
@@ -72,7 +72,29 @@ impl Batch {
         self.replies.push(reply);
     }
 
-    pub(super) async fn run(self, caller: &Caller) {
+    /// Adds the commands of the next batch, which is on the same layout and group.
+    pub(super) fn append(&mut self, next: Self) {
+        if let (Kind::Commands { only_reads, .. }, Kind::Commands { only_reads: false, .. }) =
+            (&mut self.kind, next.kind)
+        {
+            *only_reads = false;
+        }
+        self.commands.extend(next.commands.into_iter().skip(1));
+        self.replies.extend(next.replies);
+    }
+
+    /// The commands as the client has sent them.
+    pub(super) fn requests(&self) -> impl Iterator<Item = (&'static Command, ArgsBuf)> {
+        requests(&self.commands, &self.to)
+    }
+
+    /// Takes one reply for each command.
+    pub(super) fn reply(self, answers: &mut impl Iterator<Item = Answer>) {
+        self.replies.into_iter().zip(answers).for_each(|(reply, answer)| drop(reply.send(answer)));
+    }
+
+    /// Returns the reply to all commands, if that is due to an outage.
+    pub(super) async fn run(self, caller: &Caller) -> Option<Answer> {
         let Self { kind, to, commands, replies, .. } = self;
         let only_reads = matches!(kind, Kind::Commands { only_reads: true, .. });
         let call = CommandCall::new(caller.clone(), to, commands, only_reads);
@@ -81,6 +103,7 @@ impl Batch {
             Kind::Scripts if replies.len() > 1 => Some(Box::pin(run_sequence(&call)).await),
             Kind::Scripts => None,
         };
+        let outage = answer.as_ref().filter(|answer| answer.is_outage()).cloned();
         let answers = answer.and_then(|answer| match answer {
             Answer::All(answers) => Some(answers),
             failure if failure.is_outage() => Some(vec![failure; replies.len()]),
@@ -94,6 +117,7 @@ impl Batch {
             }
             None => Box::pin(run_in_turn(&call, replies)).await,
         }
+        outage
     }
 }
 
@@ -129,24 +153,32 @@ async fn send(call: &CommandCall, address: &Address) -> Option<FirstAttempt> {
     Some(first)
 }
 
-fn commands_of(call: &CommandCall) -> impl Iterator<Item = (&'static Command, Args<'_>)> {
+fn commands_of(batch: &[ArgsBuf]) -> impl Iterator<Item = (&'static Command, Args<'_>)> {
     let known = |args: Args<'_>| find(args.name()).expect("the client has found the command");
-    call.commands[1..].iter().map(move |args| (known(args.as_args()), args.as_args()))
+    batch[1..].iter().map(move |args| (known(args.as_args()), args.as_args()))
+}
+
+/// Copies the commands of a batch, with the name of their table in place of that of a partition.
+fn requests(batch: &[ArgsBuf], to: &Destination) -> impl Iterator<Item = (&'static Command, ArgsBuf)> {
+    commands_of(batch).map(move |(command, args)| match command.family {
+        Family::Table => (command, with_partition_name(args, to.table(), args.skip(2))),
+        _ => (command, args.to_buf()),
+    })
 }
 
 async fn run_sequence(call: &CommandCall) -> Answer {
-    let sequence = sequence::pack(&Vec::from_iter(commands_of(call)));
+    let sequence = sequence::pack(&Vec::from_iter(commands_of(&call.commands)));
     let evalsha = find(sequence.as_args().name()).expect("a sequence is an `EVALSHA`");
     Executor::run_detached(&call.caller, evalsha, sequence.as_args()).await
 }
 
 async fn run_in_turn(call: &CommandCall, replies: Vec<oneshot::Sender<Answer>>) {
-    for ((command, args), reply) in Vec::from_iter(commands_of(call)).into_iter().zip(replies) {
-        let route = |args: Args<'_>| Routed::new(call.caller.clone(), command, args).run();
+    for ((command, args), reply) in
+        Vec::from_iter(requests(&call.commands, &call.to)).into_iter().zip(replies)
+    {
         let answer = match command.family {
-            Family::Scripting => Executor::run_detached(&call.caller, command, args).await,
-            Family::Table => route(with_partition_name(args, call.to.table(), args.skip(2)).as_args()).await,
-            _ => route(args).await,
+            Family::Scripting => Executor::run_detached(&call.caller, command, args.as_args()).await,
+            _ => Routed::new(call.caller.clone(), command, args.as_args()).run().await,
         };
         drop(reply.send(answer));
     }
