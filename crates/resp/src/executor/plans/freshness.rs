@@ -62,7 +62,8 @@ impl Freshness {
         self.prepared_until.clear();
     }
 
-    /// Records the group of the current command. Only its first call discards checks, so a command on several groups ends.
+    /// Records the group of the current command. Only its first call discards checks, or a command on several groups
+    /// would repeat them forever.
     #[inline]
     pub(crate) fn enter(&mut self, group: Option<GroupSlot>) {
         if std::mem::take(&mut self.is_outside) && self.group != group {
