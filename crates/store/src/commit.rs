@@ -108,6 +108,14 @@ pub enum Check<'a> {
         /// The pipeline.
         id: u64,
     },
+    /// No later commit has added a key, or removed one that had not expired. Replicas that were restored from snapshots may
+    /// judge this differently, so it must not enter a Raft log.
+    Listing {
+        /// The table.
+        table: TableId,
+        /// The value of [`crate::Store::settled_clock`] before the keys were read.
+        clock: u64,
+    },
 }
 
 impl Check<'_> {
@@ -129,6 +137,7 @@ impl Check<'_> {
             | Self::Unused { table, .. }
             | Self::Request { table, .. }
             | Self::Pipeline { table, .. }
+            | Self::Listing { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }

@@ -282,7 +282,7 @@ impl<'c> RowLocations<'c> {
                 Check::Key { .. } => add(location, true, false),
                 // An index scan needs only the index lock, because writers hold both the shard and index
                 // locks.
-                Check::Scan { index: None, .. } => add(location, false, false),
+                Check::Scan { index: None, .. } | Check::Listing { .. } => add(location, false, false),
                 Check::Scan { .. }
                 | Check::Schema { .. }
                 | Check::Swapped { .. }
@@ -407,6 +407,12 @@ impl LockSet<'_, '_> {
                     None => self.row_scan(place, from, to, now_ms, seen.len())?,
                 };
                 if scanned::same(now, seen) { Ok(()) } else { Err(conflict(None)) }
+            }
+            Check::Listing { clock, .. } => {
+                let numbers = 0..self.copies[place].shard_count();
+                let mut shards = numbers.filter_map(|number| self.shards.get(place, number));
+                let holds = shards.all(|shard| shard.rows.last_key_change <= *clock);
+                if holds { Ok(()) } else { Err(conflict(None)) }
             }
             _ => {
                 let live = check.key().and_then(|key| self.live(location, key, now_ms));

@@ -174,7 +174,10 @@ impl RowSlot for RowGuard<'_, '_> {
     fn put(&mut self, row: Row) -> Option<Row> {
         let watched = (self.is_subscribed() || !self.indexes.is_empty()).then(|| row.clone());
         let before = self.shard.bytes();
+        let can_expire = row.can_expire();
         let old = self.shard.put(self.at, row, self.context.keeping);
+        // Either row may have expired already.
+        self.record_key_change(can_expire || old.as_ref().is_none_or(Row::can_expire));
         self.count(i64::from(old.is_none()), before);
         self.wake_consumers(old.as_ref());
         if let Some(new) = watched {
@@ -187,6 +190,7 @@ impl RowSlot for RowGuard<'_, '_> {
     fn remove(&mut self, cause: Cause) -> Option<Row> {
         let before = self.shard.bytes();
         let old = self.shard.remove(self.at, self.context.keeping, self.context.version)?;
+        self.record_key_change(!old.is_expired(self.context.now_ms));
         self.count(-1, before);
         self.wake_consumers(Some(&old));
         self.reindex(Some(&old), None);
@@ -269,6 +273,7 @@ impl RowGuard<'_, '_> {
             Some(row) => drop(self.shard.put(self.at, row.clone(), self.context.keeping)),
             None => drop(self.shard.remove(self.at, self.context.keeping, self.context.version)),
         }
+        self.record_key_change(new.is_some() != existed);
         self.count(i64::from(new.is_some()) - i64::from(existed), before);
         self.reindex(kept.as_ref(), new.as_ref());
         if reports_rows && !is_hash {
@@ -294,6 +299,7 @@ impl RowGuard<'_, '_> {
         if is_empty {
             self.shard.remove(self.at, keeping, version);
         }
+        self.record_key_change(is_empty);
         self.count(-i64::from(is_empty), before);
         Ok(result)
     }
@@ -303,6 +309,13 @@ impl RowGuard<'_, '_> {
     fn wake_consumers(&self, old: Option<&Row>) {
         if old.and_then(Row::as_collection).is_some_and(|old| matches!(**old, Collection::Stream(_))) {
             self.wake();
+        }
+    }
+
+    #[inline]
+    fn record_key_change(&mut self, has_changed: bool) {
+        if has_changed {
+            self.shard.rows.last_key_change = self.context.version;
         }
     }
 

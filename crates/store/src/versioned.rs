@@ -17,6 +17,8 @@ pub(crate) struct Versioned {
     pub(crate) old_versions: OldVersions,
     /// The clock of the last commit that deleted a row. A key that is absent now may have existed until then.
     pub(crate) last_removal: u64,
+    /// The clock of the last commit that may have changed the set of keys, other than by deleting an expired row.
+    pub(crate) last_key_change: u64,
     /// Recent deletions of hashed and disk-only rows.
     removals: Removals,
 }
@@ -32,7 +34,8 @@ pub(crate) struct Page {
 
 impl Versioned {
     pub(crate) fn new(rows: Rows) -> Self {
-        Self { rows, old_versions: OldVersions::default(), last_removal: 0, removals: Removals::default() }
+        let (old_versions, removals) = Default::default();
+        Self { rows, old_versions, last_removal: 0, last_key_change: 0, removals }
     }
 
     /// Inserts a row. The previous row is kept for open snapshots that may see it.
@@ -81,6 +84,7 @@ impl Versioned {
         let empty = self.rows.emptied();
         let rows = std::mem::replace(&mut self.rows, empty);
         self.last_removal = version;
+        self.last_key_change = version;
         self.removals.record_clear(version);
         match keeping {
             Some(keeping) => {
@@ -94,6 +98,7 @@ impl Versioned {
     /// Records that any row may have been deleted up to this clock.
     pub(crate) fn record_removals(&mut self, clock: u64) {
         self.last_removal = self.last_removal.max(clock);
+        self.last_key_change = self.last_key_change.max(clock);
         self.removals.record_clear(clock);
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Before, Overlay};
+use mnemon_store::{Before, Overlay, Row};
 use mnemon_table::query::Plan as Access;
 use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, limit_searches_in};
 
@@ -88,9 +88,15 @@ impl Request {
 
     /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. After an
     /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
-    pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
+    /// The stored rows of the reply that have an expiry are added to `expiring`.
+    pub(crate) fn answer_keys(
+        &self,
+        table: &Table,
+        overlay: &Overlay,
+        expiring: &mut Vec<Row>,
+    ) -> Option<Answer> {
         match &self.what {
-            QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay)),
+            QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay, expiring)),
             QueryKind::Search(_) => None,
         }
     }

@@ -67,7 +67,9 @@ pub(super) async fn serve(caller: Caller, table: Arc<Table>, request: ArgsBuf) -
             return error_reply::SYNTAX;
         };
         match plan(&Context::new(&caller.host, &table), args) {
-            Plan::Query(query) => query.answer_keys(&table, &overlay).unwrap_or(error_reply::SYNTAX),
+            Plan::Query(query) => {
+                query.answer_keys(&table, &overlay, &mut Vec::new()).unwrap_or(error_reply::SYNTAX)
+            }
             _ => error_reply::SYNTAX,
         }
     })

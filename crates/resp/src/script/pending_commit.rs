@@ -110,11 +110,11 @@ impl PlanRunner<'_> {
                 }
             }
             Plan::Query(request) => {
-                let origin = self.commit.attempt.origin(self.catalog, request.table());
-                if let Err(error) = origin.check_open() {
-                    return error_reply::from_table_error(&error);
-                }
-                request.answer_keys(origin, self.commit.attempt.overlay()).unwrap_or(NOT_ALLOWED)
+                let listed =
+                    self.commit.attempt.list(self.catalog, request.table(), |origin, overlay, expiring| {
+                        request.answer_keys(origin, overlay, expiring).unwrap_or(NOT_ALLOWED)
+                    });
+                listed.unwrap_or_else(|error| error_reply::from_table_error(&error))
             }
         }
     }

@@ -143,7 +143,7 @@ impl<'h> Workspace<'h> {
         !self.database.answers_at_once() && self.database.id() != self.base.database.id()
     }
 
-    /// The read barrier of a command such as `KEYS`, whose reply the commit cannot validate.
+    /// The read barrier of a command such as `KEYS`, which may be validated on this replica alone.
     fn catch_up_with_selected(&mut self) -> Result<(), Answer> {
         if (self.may_lag() || self.database.is_locked_by_writer(None)) && self.may_take_long() {
             let barrier = async {

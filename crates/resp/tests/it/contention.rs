@@ -84,6 +84,52 @@ fn a_long_command_finishes_after_a_few_conflicts_beside_a_writer() {
     }
 }
 
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn scripts_that_list_keys_are_atomic_beside_a_writer_on_every_strong_placement() {
+    on_three_nodes("listing", false, |nodes| {
+        let placements = [
+            "",
+            "COPIES all",
+            "COPIES n1",
+            "PARTITIONS 1 COPIES 2 STORAGE ram",
+            "PARTITIONS 3 COPIES 2 STORAGE ram",
+        ];
+        for (database, placement) in placements.into_iter().enumerate() {
+            let is_local = placement.is_empty();
+            let connect = |node: usize| {
+                let mut client =
+                    Client::connect(nodes[if is_local { 0 } else { node % 3 }].resp_addr().unwrap());
+                assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+                client
+            };
+            if !is_local {
+                assert_eq!(connect(0).say(&format!("T.PLACE db{database} {placement}")), Reply::OK);
+            }
+            std::thread::scope(|scope| {
+                let scripts = scope.spawn(|| each_script_takes_the_next_seat(&connect));
+                let mut writer = connect(1);
+                while !scripts.is_finished() {
+                    assert_eq!(
+                        [writer.say("SET other 1"), writer.say("DEL other")],
+                        [Reply::OK, Reply::Int(1)]
+                    );
+                }
+            });
+        }
+    });
+}
+
+fn each_script_takes_the_next_seat(connect: &(impl Fn(usize) -> Client + Sync)) {
+    // The write reads nothing, so only the listing can conflict.
+    const TAKE: &str =
+        "local n = #redis.call('KEYS', 'seat:*') + 1 redis.call('SET', 'seat:' .. n, 1) return n";
+    const COUNT: &str = "return #redis.call('KEYS', 'seat:*')";
+    assert_eq!(replies(connect, |client| client.call(&["EVAL", TAKE, "0"])), expected(Reply::Int));
+    let seats = Reply::Int(i64::try_from(CLIENTS * ROUNDS).unwrap());
+    (0..3).for_each(|node| assert_eq!(connect(node).call(&["EVAL_RO", COUNT, "0"]), seats));
+}
+
 /// Lets each client send a command repeatedly, and returns the distinct replies.
 fn replies(
     connect: &(impl Fn(usize) -> Client + Sync),

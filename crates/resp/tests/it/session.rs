@@ -14,6 +14,7 @@ mod hash;
 mod join;
 mod key;
 mod late;
+mod listing;
 mod loading;
 mod memory;
 mod newer_options;

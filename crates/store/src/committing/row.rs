@@ -34,13 +34,13 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::Locked { .. }
                 | Check::Pipeline { .. }
                 | Check::Request { .. } => true,
-                Check::Scan { .. } | Check::Unused { .. } => false,
+                Check::Scan { .. } | Check::Listing { .. } | Check::Unused { .. } => false,
             };
             of_row && check.table() == op.table
         })
 }
 
-/// Whether a row check or table-level check still holds. Scan checks cannot be evaluated here.
+/// Whether a row check or table-level check still holds. Scans and listings cannot be evaluated here.
 pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&Row>, now_ms: u64) -> bool {
     match check {
         Check::Key { version, .. } => live.map_or(0, |row| row.read_version_at(now_ms)) == *version,
@@ -50,7 +50,7 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Locked { .. } | Check::Request { .. } | Check::Pipeline { .. } => true,
         // These are evaluated separately, because they fail with other errors.
         Check::SchemaEpoch { .. } | Check::Unused { .. } => true,
-        Check::Scan { .. } => false,
+        Check::Scan { .. } | Check::Listing { .. } => false,
     }
 }
 

@@ -17,7 +17,8 @@ impl Row {
 
     /// Whether the row or any of its fields has an expiry time.
     #[inline]
-    pub(crate) fn can_expire(&self) -> bool {
+    #[must_use]
+    pub fn can_expire(&self) -> bool {
         self.header().flags & (HAS_EXPIRY | HAS_FIELD_EXPIRY) != 0
     }
 

@@ -54,7 +54,8 @@ fn operations_keep_their_tags() {
          8:ClaimAny 9:AutoClaim",
     );
     assert_tags::<Check<'_>>(
-        "0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused 8:Request 9:Pipeline",
+        "0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused 8:Request 9:Pipeline \
+         10:Listing",
     );
     assert_tags::<ReplySource>("0:Outcomes 1:Stored 2:None");
     assert_tags::<BitAction>("0:Get 1:Set 2:Add");

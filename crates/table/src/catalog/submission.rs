@@ -53,10 +53,12 @@ impl CommitTables {
 }
 
 fn clears_tables(commit: &Commit<'_>) -> bool {
-    let is_conditional = commit
-        .checks
-        .iter()
-        .any(|check| matches!(check, Check::Key { .. } | Check::Scan { .. } | Check::Request { .. }));
+    let is_conditional = commit.checks.iter().any(|check| {
+        matches!(
+            check,
+            Check::Key { .. } | Check::Scan { .. } | Check::Listing { .. } | Check::Request { .. }
+        )
+    });
     !is_conditional && !commit.ops.is_empty() && commit.ops.iter().all(|op| matches!(op.op, Op::Clear))
 }
 

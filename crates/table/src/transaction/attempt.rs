@@ -9,6 +9,7 @@
 mod commands;
 mod committing;
 mod fetching;
+mod listings;
 mod records;
 
 use std::collections::BTreeSet;
@@ -97,7 +98,7 @@ impl<'a> Attempt<'a> {
     /// Whether the attempt depends on any stored row.
     #[must_use]
     pub fn has_reads(&self) -> bool {
-        self.overlay.checks().next().is_some() || !self.replica.scans.is_empty()
+        self.overlay.checks().next().is_some() || self.replica.whole_tables().next().is_some()
     }
 
     /// The rows that the attempt has read or written, and the tables that it has scanned. `ops` are its operations.
@@ -107,13 +108,13 @@ impl<'a> Attempt<'a> {
         if let Some(groups) = &self.groups {
             return UsedRows { here: Vec::new(), fetched: groups.row_locks(rows) };
         }
-        let rows = rows.chain(self.replica.scans.iter().map(|scan| (scan.table, None)));
+        let rows = rows.chain(self.replica.whole_tables().map(|table| (table, None)));
         UsedRows { here: rows.map(|(table, key)| (table, key.map(Box::from))).collect(), fetched: Vec::new() }
     }
 
     /// The conditions on this node's replicas that must still hold when the writes are applied.
     pub(super) fn checks(&self) -> Vec<Check<'_>> {
-        let ReplicaReads { schemas, swapped, scans, .. } = &self.replica;
+        let ReplicaReads { schemas, swapped, scans, listings, .. } = &self.replica;
         let mut checks = Vec::with_capacity(schemas.len() + swapped.len() + self.overlay.entries().len());
         for noted in schemas {
             checks.push(Check::Schema { table: noted.table, version: noted.version });
@@ -126,6 +127,9 @@ impl<'a> Attempt<'a> {
         }
         for scan in scans {
             checks.push(scan.check());
+        }
+        for listing in listings {
+            checks.push(Check::Listing { table: listing.table, clock: listing.clock });
         }
         checks
     }

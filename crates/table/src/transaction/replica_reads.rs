@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use super::TransactionOptions;
 use crate::error::TableError;
 use crate::local::LocalTable;
+use crate::router::Destination;
 
 #[derive(Default)]
 pub(super) struct ReplicaReads {
@@ -17,6 +18,7 @@ pub(super) struct ReplicaReads {
     pub(super) clock: u64,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
+    pub(super) listings: Vec<Listing>,
     /// Whether the rows of the current scan are left out of `scanned`.
     pub(super) is_unlimited: bool,
     /// Whether a row may come from a replica that has not caught up.
@@ -41,6 +43,17 @@ pub(super) struct ReadSchema {
     /// Whether the table was write-locked when `version` was read. Only the holder of that lock may commit writes with
     /// such a version.
     pub(super) is_write_locked: bool,
+}
+
+/// A database whose keys commands have listed or counted.
+pub(super) struct Listing {
+    pub(super) table: TableId,
+    /// The commit clock before the first such command.
+    pub(super) clock: u64,
+    /// What to lock, if the database is in a Raft group.
+    pub(super) lock: Option<Destination>,
+    /// The listed rows that have an expiry.
+    pub(super) expiring: Vec<Row>,
 }
 
 /// A scan in the read set.
@@ -120,12 +133,38 @@ impl ReplicaReads {
         table: &LocalTable,
         key: &[u8],
     ) -> Result<Option<Row>, TableError> {
-        if self.swapped.iter().all(|(known, _)| *known != table.id()) {
-            self.swapped.push((table.id(), table.swapped()));
-        }
+        self.record_swap(table);
         // The log delays the validation until a prepared transaction is resolved.
         self.may_be_stale |= table.is_locked_by_writer(Some(key));
         table.row(key)
+    }
+
+    /// Call this before the keys of a database are listed or counted.
+    pub(super) fn add_listing(&mut self, table: &LocalTable) -> &mut Listing {
+        self.record_swap(table);
+        let known = self.listings.iter().position(|listing| listing.table == table.id());
+        let position = known.unwrap_or_else(|| {
+            self.listings.push(Listing {
+                table: table.id(),
+                clock: table.store().settled_clock(table.copy()),
+                lock: table.id().is_shared().then(|| Destination::whole(table.name())),
+                expiring: Vec::new(),
+            });
+            self.listings.len() - 1
+        });
+        &mut self.listings[position]
+    }
+
+    /// The tables that were scanned or listed.
+    pub(super) fn whole_tables(&self) -> impl Iterator<Item = TableId> {
+        self.scans.iter().map(|scan| scan.table).chain(self.listings.iter().map(|listing| listing.table))
+    }
+
+    #[inline]
+    fn record_swap(&mut self, table: &LocalTable) {
+        if self.swapped.iter().all(|(known, _)| *known != table.id()) {
+            self.swapped.push((table.id(), table.swapped()));
+        }
     }
 
     #[inline]

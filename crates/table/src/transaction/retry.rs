@@ -77,10 +77,10 @@ impl Rejection {
         &self.stop
     }
 
-    /// Whether other writers have caused it.
+    /// Whether other writers have caused it, or must first be locked out.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
-        matches!(self.stop, Stop::Again(Again::Conflict(_)))
+        matches!(self.stop, Stop::Again(Again::Conflict(_) | Again::Unlocked))
     }
 
     /// Ends the transaction, and returns the cause.

@@ -301,13 +301,28 @@ impl Contention {
         }
         let rows = catalog.lockable(rows);
         if rows.is_empty() {
+            if self.unlocked > 0 {
+                // The table that needs a lock is moving.
+                self.pause().await;
+            }
             return;
         }
         if self.conflicts > CONFLICTS_BEFORE_WHOLE_TABLES {
             sleep(PAUSE_MAX).await;
         }
         self.locked_whole = rows.iter().filter(|row| row.is_whole()).map(|row| row.to.clone()).collect();
-        self.locks = timeout(limit, Coordinator::lock(catalog, rows)).await.ok().and_then(Result::ok);
+        let lists_here = self.unlocked > 0 && !self.used.is_empty();
+        let listed = self.locked_whole.iter().filter(|_| lists_here);
+        let replicas = Vec::from_iter(listed.filter_map(|to| catalog.directory().replica(to.name()).ok()));
+        let locking = async move {
+            let locks = Coordinator::lock(catalog, rows).await?;
+            // Only the locks validate a listing, and another replica may have granted them.
+            for replica in replicas {
+                replica.caught_up().await?;
+            }
+            Ok::<_, TableError>(locks)
+        };
+        self.locks = timeout(limit, locking).await.ok().and_then(Result::ok);
         if self.locks.is_none() {
             self.pause().await;
         }

@@ -168,28 +168,43 @@ impl KeyQuery {
 }
 
 impl KeyQuery {
-    /// Computes the reply from the current state plus the writes in an overlay.
-    pub(crate) fn answer_with_overlay(&self, table: &Table, overlay: &Overlay) -> Answer {
-        if !overlay.is_cleared(table.id()) && overlay.writes().all(|(entry, _)| entry.table != table.id()) {
-            return self.answer(table);
-        }
-        let found = match self {
-            Self::Scan(scan) => scan_with_overlay(scan, table, overlay),
-            Self::Keys(pattern) => keys_with_overlay(pattern, table, overlay, usize::MAX),
-            Self::Random(_) => {
-                keys_with_overlay(b"*", table, overlay, RANDOM_SAMPLE_SIZE).map(|keys| match keys {
-                    Answer::Reply(Reply::Array(keys)) => {
-                        keys.into_iter().next().unwrap_or(Reply::Null).into()
-                    }
-                    other => other,
-                })
+    /// Computes the reply from the current state plus the writes in an overlay. The stored rows of the reply that have an
+    /// expiry are added to `expiring`.
+    pub(crate) fn answer_with_overlay(
+        &self,
+        table: &Table,
+        overlay: &Overlay,
+        expiring: &mut Vec<Row>,
+    ) -> Answer {
+        let id = table.id();
+        let listed: &mut dyn FnMut(&Row) = &mut |row| {
+            if row.can_expire() && !overlay.hides(id, row.key()) {
+                expiring.push(row.clone());
             }
+        };
+        let is_written = || overlay.is_cleared(id) || overlay.writes().any(|(entry, _)| entry.table == id);
+        let found = match self {
+            Self::Scan(scan) => scan_with_overlay(scan, table, overlay, listed),
+            Self::Keys(pattern) => keys_with_overlay(pattern, table, overlay, usize::MAX, listed)
+                .map(|keys| Reply::Array(keys).into()),
+            Self::Random(_) if is_written() => keys_with_overlay(b"*", table, overlay, 1, listed)
+                .map(|keys| keys.into_iter().next().unwrap_or(Reply::Null).into()),
+            Self::Random(random) => any_key(*random, table, State::Present).inspect(|answer| {
+                if let Answer::Key(row) = answer {
+                    listed(row);
+                }
+            }),
         };
         found.unwrap_or_else(|error| error_reply::from_table_error(&error))
     }
 }
 
-fn scan_with_overlay(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
+fn scan_with_overlay(
+    scan: &Scan,
+    table: &Table,
+    overlay: &Overlay,
+    listed: &mut dyn FnMut(&Row),
+) -> Result<Answer, TableError> {
     let scanned = table.hash_scan(State::Present, scan.from, scan.count)?;
     let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
     // A key that existed before the uncommitted writes is returned at its usual cursor position, even if it
@@ -204,7 +219,8 @@ fn scan_with_overlay(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<An
             new.push(row.clone());
         }
     }
-    let keys = stored.chain(new).filter(|row| scan.wants(row)).map(Answer::Key).collect();
+    let keys =
+        stored.chain(new).filter(|row| scan.wants(row)).inspect(|row| listed(row)).map(Answer::Key).collect();
     let next = Reply::Bulk(scanned.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }
@@ -214,7 +230,8 @@ fn keys_with_overlay(
     table: &Table,
     overlay: &Overlay,
     most: usize,
-) -> Result<Answer, TableError> {
+    listed: &mut dyn FnMut(&Row),
+) -> Result<Vec<Reply>, TableError> {
     let is_wanted = |key: &[u8]| pattern == b"*" || glob::matches_case_sensitive(pattern, key);
     let mut keys: Vec<Reply> = overlay
         .written_rows(table.id())
@@ -223,12 +240,13 @@ fn keys_with_overlay(
         .map(Reply::bulk)
         .collect();
     table.scan_each(State::Present, 0, &mut |row| {
-        if !overlay.hides(table.id(), row.key()) && is_wanted(row.key()) {
+        if is_wanted(row.key()) && !overlay.hides(table.id(), row.key()) {
+            listed(row);
             keys.push(Reply::bulk(row.key()));
         }
         keys.len() < most
     })?;
-    Ok(Reply::Array(keys).into())
+    Ok(keys)
 }
 
 fn scan_page(scan: &Scan, table: &Table, state: State<'_>) -> Result<Answer, TableError> {

@@ -71,10 +71,17 @@ fn attempt<'a>(
     args: Args<'a>,
 ) -> Result<(Committing, FinishMany), Answer> {
     let mut attempt = Attempt::new(turn);
-    let finish = decider
-        .decide(&mut attempt, (catalog, home), places, args)
-        .map_err(|cause| Answer::refused(&cause))??;
-    Ok((attempt.commit(catalog, Vec::from_iter(tracked.map(TrackedCall::check))).applied(), finish))
+    let decided = decider.decide(&mut attempt, (catalog, home), places, args);
+    match decided.map_err(|cause| Answer::refused(&cause))? {
+        Ok(finish) => {
+            Ok((attempt.commit(catalog, Vec::from_iter(tracked.map(TrackedCall::check))).applied(), finish))
+        }
+        // The rows were read one after another. For example, two lists may each have been empty, but never both.
+        Err(answer) => match attempt.confirm_reads(catalog, places.iter().map(|(table, _)| &**table)) {
+            Ok(()) => Err(answer),
+            Err(rejection) => Ok((CommitResult::Ready(Err(rejection)), |_, _, _| Answer::NULL)),
+        },
+    }
 }
 
 /// The reply for a completed attempt.

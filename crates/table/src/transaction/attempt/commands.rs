@@ -103,16 +103,9 @@ impl<'a> Attempt<'a> {
         self.commands.needs_before = true;
     }
 
-    /// The changes of the operations that have been applied.
-    #[must_use]
-    pub fn overlay(&self) -> &Overlay {
-        &self.overlay
-    }
-
     /// The database that stores the rows of `table`. It differs from `table` if the attempt has swapped them.
     #[inline]
-    #[must_use]
-    pub fn origin<'t>(&self, catalog: &'t Catalog, table: &'t Arc<Table>) -> &'t Arc<Table> {
+    pub(super) fn origin<'t>(&self, catalog: &'t Catalog, table: &'t Arc<Table>) -> &'t Arc<Table> {
         let origin = self.overlay.origin(table.id());
         if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }
     }
@@ -157,7 +150,13 @@ impl<'a> Attempt<'a> {
         }
         let outcome = match (&op, op.key()) {
             (Op::Get { key }, _) => Ok(Outcome::Row(self.row(catalog, table, key)?)),
-            (Op::Count | Op::Clear, _) => Ok(Outcome::Int(origin.local()?.size_with(&self.overlay)?)),
+            (Op::Count, _) => {
+                let count =
+                    self.list(catalog, table, |origin, overlay, _| origin.local()?.size_with(overlay))?;
+                Ok(Outcome::Int(count?))
+            }
+            // `FLUSHDB` does not return this count, so it is no read.
+            (Op::Clear, _) => Ok(Outcome::Int(origin.local()?.size_with(&self.overlay)?)),
             (Op::Swap { .. }, _) => Ok(Outcome::Changed(true)),
             (_, None) => Err(OpError::WrongType),
             (_, Some(key)) => {

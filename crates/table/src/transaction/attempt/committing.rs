@@ -9,6 +9,7 @@ use mnemon_store::{Applied, Check, Commit, CommitResult, StoreError, Unsynced};
 use super::Attempt;
 use crate::catalog::{Catalog, CommitTables};
 use crate::error::{TableError, unnamed};
+use crate::table::Table;
 use crate::transaction::retry::{Again, Rejection, Stop};
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::turn::{Turn, UsedRows};
@@ -33,6 +34,7 @@ impl Attempt<'_> {
         if !self.has_ops()
             && further.is_empty()
             && self.groups.is_none()
+            && self.replica.listings.is_empty()
             && self.overlay.checks().count() <= unchecked
         {
             return CommitResult::Ready(Ok(Applied::default()));
@@ -64,6 +66,11 @@ impl Attempt<'_> {
         if let Some(Err(cause)) = id.map(|id| id.add_to(catalog, &mut commit)) {
             return CommitResult::Ready(Err(reject(turn, cause.into(), &commit)));
         }
+        if !this.replica.listings.is_empty()
+            && let Some(committing) = this.commit_listings(catalog, &mut turn, &commit)
+        {
+            return committing;
+        }
         if let Some(committed) = turn.take_locks().and_then(|locks| locks.commit_local(&commit)) {
             let used = this.used_rows(&commit.ops);
             return CommitResult::Later(Box::pin(committed.map_err(|cause| turn.reject(cause.into(), used))));
@@ -89,6 +96,39 @@ impl Attempt<'_> {
             }),
             later => CommitResult::Later(Box::pin(this.in_flight(catalog, turn, &commit).settle(later))),
         }
+    }
+
+    /// Ends an attempt without writes, and checks that its rows existed together. They must be from these tables, each of
+    /// which has had a read barrier. Unlike [`commit`](Self::commit), this needs no log entry.
+    ///
+    /// # Errors
+    /// A conflict if one of the rows has changed.
+    pub fn confirm_reads<'t>(
+        &mut self,
+        catalog: &Catalog,
+        tables: impl Iterator<Item = &'t Table> + Clone,
+    ) -> Result<(), Rejection> {
+        if self.overlay.checks().count() <= 1 {
+            return Ok(());
+        }
+        let mut checks = self.checks();
+        checks.sort_by_key(|check| check.table().slot());
+        let validate = |part: &[Check<'_>]| {
+            let id = part[0].table();
+            let table = tables.clone().find(|table| table.id() == id).ok_or(StoreError::NoTable(id))?;
+            table.store().validate(part.to_vec())
+        };
+        let validated =
+            checks.chunk_by(|one, next| one.table().slot() == next.table().slot()).try_for_each(validate);
+        drop(checks);
+        validated.map_err(|cause| {
+            let stop = match cause {
+                // The next attempt finds out where the rows have moved.
+                StoreError::NoTable(_) => Again::Conflict(None).into(),
+                cause => explain(&self.turn, cause, |cause| catalog.explain(cause)),
+            };
+            self.reject(stop)
+        })
     }
 
     fn in_flight(&self, catalog: &Catalog, turn: Turn, commit: &Commit<'_>) -> InFlight {
@@ -144,7 +184,11 @@ impl InFlight {
 
 /// Classifies the error of a commit. `name_tables` also counts a conflict in the diagnostics.
 #[cold]
-fn explain(turn: &Turn, cause: StoreError, name_tables: impl FnOnce(StoreError) -> TableError) -> Stop {
+pub(super) fn explain(
+    turn: &Turn,
+    cause: StoreError,
+    name_tables: impl FnOnce(StoreError) -> TableError,
+) -> Stop {
     match (name_tables(cause.clone()), cause) {
         (_, StoreError::Conflict { table, key }) => Again::Conflict(Some((table, key))).into(),
         (moved @ TableError::Transforming(_), _) => moved.into(),
