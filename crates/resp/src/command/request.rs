@@ -1,8 +1,9 @@
 //! Queries that read many rows. A query runs on the I/O thread, on a blocking thread, or in a transaction.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use mnemon_store::{Before, Overlay, Row};
+use mnemon_store::{Before, Overlay};
 use mnemon_table::query::Plan as Access;
 use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, limit_searches_in};
 
@@ -88,12 +89,12 @@ impl Request {
 
     /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. After an
     /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
-    /// The stored rows of the reply that have an expiry are added to `expiring`.
+    /// The stored keys of the reply that have an expiry are added to `expiring`.
     pub(crate) fn answer_keys(
         &self,
         table: &Table,
         overlay: &Overlay,
-        expiring: &mut Vec<Row>,
+        expiring: &mut HashSet<Box<[u8]>>,
     ) -> Option<Answer> {
         match &self.what {
             QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay, expiring)),

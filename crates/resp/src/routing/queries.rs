@@ -1,6 +1,7 @@
 //! Runs the queries of a transaction over several groups. Each partition receives the transaction's writes so far,
 //! and answers as if they were applied.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use mnemon_table::router::Outcome;
@@ -68,7 +69,7 @@ pub(super) async fn serve(caller: Caller, table: Arc<Table>, request: ArgsBuf) -
         };
         match plan(&Context::new(&caller.host, &table), args) {
             Plan::Query(query) => {
-                query.answer_keys(&table, &overlay, &mut Vec::new()).unwrap_or(error_reply::SYNTAX)
+                query.answer_keys(&table, &overlay, &mut HashSet::new()).unwrap_or(error_reply::SYNTAX)
             }
             _ => error_reply::SYNTAX,
         }

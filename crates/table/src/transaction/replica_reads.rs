@@ -1,6 +1,7 @@
 //! An attempt's reads of this node's replicas, apart from the keys in its overlay. `consistent.rs` keeps the
 //! reads of a closure consistent.
 
+use std::collections::HashSet;
 use std::ops::Bound;
 
 use mnemon_store::{Check, IndexId, Row, Scan, Seen, Snapshot, Source, Store, TableId, TableOp};
@@ -52,8 +53,8 @@ pub(super) struct Listing {
     pub(super) clock: u64,
     /// What to lock, if the database is in a Raft group.
     pub(super) lock: Option<Destination>,
-    /// The listed rows that have an expiry.
-    pub(super) expiring: Vec<Row>,
+    /// The listed keys that have an expiry.
+    pub(super) expiring: HashSet<Box<[u8]>>,
 }
 
 /// A scan in the read set.
@@ -148,7 +149,7 @@ impl ReplicaReads {
                 table: table.id(),
                 clock: table.store().settled_clock(table.copy()),
                 lock: table.id().is_shared().then(|| Destination::whole(table.name())),
-                expiring: Vec::new(),
+                expiring: HashSet::new(),
             });
             self.listings.len() - 1
         });

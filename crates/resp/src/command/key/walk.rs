@@ -3,6 +3,8 @@
 //! A cursor is a position in hash order and needs no server-side state. Every key that exists throughout the
 //! scan is returned at least once, however the database grows or shrinks.
 
+use std::collections::HashSet;
+
 use mnemon_channels::glob;
 use mnemon_store::{Overlay, Row};
 use mnemon_table::{LocalTable, State, Table, TableError};
@@ -168,18 +170,18 @@ impl KeyQuery {
 }
 
 impl KeyQuery {
-    /// Computes the reply from the current state plus the writes in an overlay. The stored rows of the reply that have an
+    /// Computes the reply from the current state plus the writes in an overlay. The stored keys of the reply that have an
     /// expiry are added to `expiring`.
     pub(crate) fn answer_with_overlay(
         &self,
         table: &Table,
         overlay: &Overlay,
-        expiring: &mut Vec<Row>,
+        expiring: &mut HashSet<Box<[u8]>>,
     ) -> Answer {
         let id = table.id();
         let listed: &mut dyn FnMut(&Row) = &mut |row| {
             if row.can_expire() && !overlay.hides(id, row.key()) {
-                expiring.push(row.clone());
+                expiring.insert(row.key().into());
             }
         };
         let is_written = || overlay.is_cleared(id) || overlay.writes().any(|(entry, _)| entry.table == id);

@@ -5,10 +5,11 @@
 //! therefore never enters their log. An attempt that only reads is validated on this replica. One that writes runs again
 //! with a lock on the database, as it would [across groups](crate::cross_group::Groups::use_whole).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::TryFutureExt as _;
-use mnemon_store::{Applied, Check, Commit, CommitResult, Overlay, Row, StoreError};
+use mnemon_store::{Applied, Check, Commit, CommitResult, Overlay, StoreError};
 
 use super::Attempt;
 use super::committing::{Committing, explain};
@@ -23,8 +24,8 @@ use crate::transaction::turn::Turn;
 
 impl Attempt<'_> {
     /// Runs `list`, and makes the commit depend on the set of keys in a database. `list` receives the table that stores the
-    /// rows, which differs after a swap, and the attempt's writes. It must add the stored rows with an expiry whose keys it
-    /// returns to its last argument.
+    /// rows, which differs after a swap, and the attempt's writes. To its last argument, it must add the keys
+    /// that it returns of stored rows with an expiry.
     ///
     /// # Errors
     /// Same as [`row`](Self::row).
@@ -32,7 +33,7 @@ impl Attempt<'_> {
         &mut self,
         catalog: &Catalog,
         database: &Arc<Table>,
-        list: impl FnOnce(&Table, &Overlay, &mut Vec<Row>) -> T,
+        list: impl FnOnce(&Table, &Overlay, &mut HashSet<Box<[u8]>>) -> T,
     ) -> Result<T, TableError> {
         debug_assert!(self.groups.is_none(), "an attempt across groups locks the table first");
         self.take_new_ops();
@@ -42,7 +43,7 @@ impl Attempt<'_> {
         // An eventual database cannot validate reads.
         let is_eventual = rows.id().is_shared() && rows.answers_at_once();
         if is_eventual || self.overlay.is_cleared(rows.id()) {
-            return Ok(list(origin, &self.overlay, &mut Vec::new()));
+            return Ok(list(origin, &self.overlay, &mut HashSet::new()));
         }
         Ok(list(origin, &self.overlay, &mut self.replica.add_listing(rows).expiring))
     }
@@ -92,11 +93,10 @@ impl Attempt<'_> {
     /// The conflict for a listed key that a later read found expired. The expiry of any other key does not matter, and
     /// could not be prevented by a lock.
     fn expired_since(&self, listing: &Listing) -> Option<Again> {
-        let was_absent = |row: &&Row| {
-            self.overlay.get(listing.table, row.key()).is_some_and(|entry| entry.seen == Some(0))
-        };
-        let row = listing.expiring.iter().find(was_absent)?;
-        Some(Again::Conflict(Some((listing.table, Some(row.key().into())))))
+        let entries = self.overlay.entries().iter();
+        let mut absent = entries.filter(|entry| entry.table == listing.table && entry.seen == Some(0));
+        let expired = absent.find(|entry| listing.expiring.contains(entry.key()))?;
+        Some(Again::Conflict(Some((listing.table, Some(expired.key().into())))))
     }
 }
 
