@@ -2,7 +2,7 @@
 //! because the attempt records only the commit clock, and no key may be added or removed after it.
 //!
 //! The replicas of a Raft group could disagree on that condition, because a snapshot does not say when keys were removed. It
-//! therefore never enters their log. An attempt that only reads is validated on this replica. One that writes runs again
+//! therefore never enters their log. An attempt that only reads is validated on this replica. A writing attempt runs again
 //! with a lock on the database, as it would [across groups](crate::cross_group::Groups::use_whole).
 
 use std::collections::HashSet;
