@@ -1,5 +1,6 @@
 //! Queries that read many rows. A query runs on the I/O thread, on a blocking thread, or in a transaction.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use mnemon_store::{Before, Overlay};
@@ -88,9 +89,15 @@ impl Request {
 
     /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. After an
     /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
-    pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
+    /// The stored keys of the reply that have an expiry are added to `expiring`.
+    pub(crate) fn answer_keys(
+        &self,
+        table: &Table,
+        overlay: &Overlay,
+        expiring: &mut HashSet<Box<[u8]>>,
+    ) -> Option<Answer> {
         match &self.what {
-            QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay)),
+            QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay, expiring)),
             QueryKind::Search(_) => None,
         }
     }
