@@ -83,7 +83,7 @@ fn schema(kind: Kind, indexes: &[&str]) -> Schema {
 /// Checks that a condition round-trips through text.
 fn read_back(query: &Query, schema: &Schema) {
     let mut text = Vec::new();
-    write_condition(query.condition(), schema, &mut text);
+    write_condition(query.as_written(), schema, &mut text);
     let again = Query::from_json(&text, schema);
     assert_eq!(again.as_ref(), Ok(query), "{}", text.escape_ascii());
 }

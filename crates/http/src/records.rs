@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use mnemon_table::query::Query;
+use mnemon_table::query::{Query, sort_order};
 use mnemon_table::{Catalog, Object, RecordScan, Table, TableError, limit_searches};
 use mnemon_term::TermRef;
 use serde::Deserialize;
@@ -114,6 +114,10 @@ fn check_size<'o>(objects: impl Iterator<Item = &'o Object>, table: &str) -> Res
     Err(TableError::Unsupported { table: table.to_owned(), cause })
 }
 
+fn attribute(object: &Object, place: u16) -> TermRef<'_> {
+    object.record().get(place.into()).unwrap_or(TermRef::NIL)
+}
+
 /// Scans the table for the first `count` matching records by one attribute, and then by key.
 async fn first_in_order(
     table: Arc<Table>,
@@ -124,15 +128,23 @@ async fn first_in_order(
     let (mut scan, mut first) = (RecordScan::matching(table.clone(), query.clone()), Vec::new());
     let schema = Arc::clone(&table.schema());
     let with_order = |object: Object| {
-        let (record, mut order) = (object.record(), Vec::new());
+        let mut order = Vec::new();
         for place in [place, 0] {
-            schema.collation(place).encode(record.get(place.into()).unwrap_or(TermRef::NIL), &mut order);
+            schema.collation(place).encode(attribute(&object, place), &mut order);
         }
         (order, object)
     };
+    let compare = |(one_bytes, one): &(Vec<u8>, Object), (other_bytes, other): &(Vec<u8>, Object)| {
+        if schema.collation(place).is_plain() {
+            sort_order(attribute(one, place), attribute(other, place))
+                .then_with(|| one_bytes.cmp(other_bytes))
+        } else {
+            one_bytes.cmp(other_bytes)
+        }
+    };
     while let Some(page) = scan.next_page().await? {
         first.extend(page.into_iter().map(with_order));
-        first.sort_by(|(one, _), (other, _)| if is_descending { other.cmp(one) } else { one.cmp(other) });
+        first.sort_by(|one, other| if is_descending { compare(other, one) } else { compare(one, other) });
         first.truncate(count);
         check_size(first.iter().map(|(_, object)| object), &table.name())?;
         tokio::task::yield_now().await;

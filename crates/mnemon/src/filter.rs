@@ -188,20 +188,14 @@ impl<R> Filter<R> {
 fn in_stored_form(test: Test, form: StoredForm) -> Option<Test> {
     let round = |value: Term| form.round(value.view()).unwrap_or((value, Ordering::Equal));
     let exact = |value| Some(round(value)).filter(|(_, rounding)| rounding.is_eq()).map(|(value, _)| value);
-    // Chooses the test for an operand that was rounded down, is exact, or was rounded up.
-    let bound = |value, [down, same, up]: [fn(Term) -> Test; 3]| match round(value) {
-        (value, Ordering::Less) => down(value),
-        (value, Ordering::Equal) => same(value),
-        (value, Ordering::Greater) => up(value),
-    };
     Some(match test {
         Test::Eq(value) => Test::In(exact(value).into_iter().collect()),
         Test::In(values) => Test::In(values.into_iter().filter_map(exact).collect()),
         Test::Ne(value) => Test::Ne(exact(value)?),
-        Test::Lt(value) => bound(value, [Test::Le, Test::Lt, Test::Lt]),
-        Test::Le(value) => bound(value, [Test::Le, Test::Le, Test::Lt]),
-        Test::Gt(value) => bound(value, [Test::Gt, Test::Gt, Test::Ge]),
-        Test::Ge(value) => bound(value, [Test::Gt, Test::Ge, Test::Ge]),
+        Test::Lt(ref value) | Test::Le(ref value) | Test::Gt(ref value) | Test::Ge(ref value) => {
+            let (bound, rounding) = round(value.clone());
+            test.with_bound(bound, rounding)
+        }
         Test::Exists(is_some)
             if let Some(none) = (form.store)(TermRef::NIL).filter(|none| !none.is_nil()) =>
         {

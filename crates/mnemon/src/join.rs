@@ -70,6 +70,8 @@ pub type Pairs<A, B> = Join<(Table<A>, Table<B>), (A, B)>;
 impl<A: DeserializeOwned> Table<A> {
     /// Pairs each record with the records of `other` whose field `right` equals its field `left`. Uses the key or an
     /// index of `other` if possible, and otherwise reads `other` into a hash table. See the [example](crate::join).
+    ///
+    /// `None` matches nothing, not even another `None`, as in SQL and in unique indexes.
     pub fn join<B: DeserializeOwned, V: Comparable<W>, W>(
         &self,
         other: &Table<B>,

@@ -5,6 +5,7 @@
 //! runs the plans.
 
 mod acl;
+mod ambiguity;
 pub(crate) mod argument;
 mod bits;
 mod channel;
@@ -73,5 +74,5 @@ pub(crate) use splitting::Splitting;
 pub(crate) use subscription::{event_answer, event_message, table_dropped_message};
 pub(crate) use table::{COMMANDS, START_IDS};
 pub(crate) use table_join::joined_tables;
-pub(crate) use table_query::search_of;
+pub(crate) use table_query::request_of;
 pub(crate) use table_schema::describe_partitioned;

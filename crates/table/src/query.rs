@@ -13,7 +13,9 @@ mod explain;
 mod fallback;
 mod key_bounds;
 mod language;
+mod large_numbers;
 mod names;
+mod operands;
 mod pattern;
 mod plan;
 mod refinement;
@@ -21,6 +23,7 @@ mod shape;
 mod sort;
 mod span;
 mod synonyms;
+mod translation;
 mod variants;
 
 #[doc(hidden)]
@@ -28,6 +31,10 @@ pub use comparison::{Compare, Comparison, Decoded};
 pub use condition::{Condition, MAX_NESTING, MAX_NODES, Test};
 pub use equality::equal;
 pub use explain::{Access, Explanation};
+pub(crate) use large_numbers::equal_counterpart;
+#[doc(hidden)]
+pub use large_numbers::sort_order;
+pub(crate) use operands::can_be_equal;
 pub use pattern::{Pattern, Slot};
 pub use plan::Plan;
 pub(crate) use plan::{Planner, Route};
@@ -91,6 +98,9 @@ pub struct Query {
     page_bytes: Option<usize>,
     #[serde(skip)]
     refinement: Option<Refinement>,
+    /// The condition in the match language of which `condition` is the translation, if the query was parsed.
+    #[serde(skip)]
+    written: Option<Box<Condition>>,
 }
 
 impl Query {
@@ -107,27 +117,40 @@ impl Query {
     /// All records of a table.
     #[must_use]
     pub fn all() -> Self {
-        let (names, comparisons, sort, needed, page_bytes, refinement) = Default::default();
+        let (names, comparisons, sort, needed, page_bytes, refinement, written) = Default::default();
         let (condition, limit, reverse) = (Condition::all(), None, false);
-        Self { condition, limit, reverse, names, comparisons, sort, needed, page_bytes, refinement }
+        Self { condition, limit, reverse, names, comparisons, sort, needed, page_bytes, refinement, written }
     }
 
     /// Parses a condition in the match language described in `docs/reference/match.md`. O(bytes × nesting).
     ///
     /// # Errors
-    /// `BadQuery` for invalid JSON, an unknown attribute or operator, an invalid operand, and the errors of
-    /// [`Query::new`].
+    /// `BadQuery` for invalid JSON, an unknown attribute or operator, an operand that cannot be compared with its
+    /// attribute, and the errors of [`Query::new`].
     pub fn from_json(input: &[u8], schema: &Schema) -> Result<Self, TableError> {
+        Self::from_json_compared_by(input, schema, |_| None)
+    }
+
+    /// Like [`from_json`](Self::from_json), but the comparisons that `of` returns replace the schema's collations.
+    ///
+    /// # Errors
+    /// Same as `from_json`.
+    #[doc(hidden)]
+    pub fn from_json_compared_by(
+        input: &[u8],
+        schema: &Schema,
+        of: impl Fn(u16) -> Option<Comparison>,
+    ) -> Result<Self, TableError> {
         let mut query = Self::new(language::parse(input, schema)?)?;
         query.names = Names::from_schema(&mut query.condition, schema);
-        let stored = |place| Some(Comparison::from(schema.collation(place).clone()));
-        if schema.is_collated() { query.compared_by(schema, stored) } else { Ok(query) }
+        query.written = Some(Box::new(query.condition.clone()));
+        query.compared_by(schema, |place| of(place).or_else(|| Some(schema.collation(place).clone().into())))
     }
 
     /// Replaces the comparisons of the attributes at the positions of `schema` for which `of` returns one.
     ///
     /// # Errors
-    /// `BadQuery` if the schema lacks an attribute of the query.
+    /// `BadQuery` if the schema lacks an attribute of the query, or a parsed operand does not fit its comparison.
     #[doc(hidden)]
     pub fn compared_by(
         mut self,
@@ -143,7 +166,7 @@ impl Query {
                 continue;
             };
             let is_stale = orders_results && !comparison.is_order_of(schema.collation(place));
-            // Conditions on an optional number keep the standard order, which the match language documents.
+            // Conditions on an optional number exclude `None` themselves, so they need no collation.
             let is_standard = comparison.is_plain()
                 || comparison.is_order_of(&Collation::Nullable) && !(is_stale && place == 0);
             self.comparisons.0.retain(|(known, _)| *known != place);
@@ -151,6 +174,9 @@ impl Query {
                 self.names.add(place, schema);
                 self.comparisons.0.push((place, comparison));
             }
+        }
+        if let Some(written) = &self.written {
+            self.condition = translation::translate(written, schema, &self.comparisons)?;
         }
         Ok(self)
     }
@@ -179,6 +205,7 @@ impl Query {
 
     /// The records that match all queries, whose limits and orders are ignored.
     pub(crate) fn intersection(queries: &[Self], schema: &Schema) -> Result<Self, TableError> {
+        Condition::And(queries.iter().map(|query| query.as_written().clone()).collect()).check()?;
         let (mut conditions, mut comparisons) = (Vec::new(), Vec::new());
         for query in queries {
             let query = query.bound_to(schema)?.into_owned();
@@ -188,7 +215,11 @@ impl Query {
         }
         // The first comparison of an attribute applies, so it must be the most general one.
         comparisons.sort_by_key(|(_, comparison)| comparison.decoded_equality().is_none());
-        Ok(Self { comparisons: Comparisons(comparisons), ..Self::new(Condition::And(conditions))? })
+        Ok(Self {
+            condition: Condition::And(conditions),
+            comparisons: Comparisons(comparisons),
+            ..Self::all()
+        })
     }
 
     /// The records whose attribute passes one test.
@@ -211,7 +242,14 @@ impl Query {
         self
     }
 
-    /// The condition that records must satisfy.
+    /// The condition as the caller gave it. The limits on conditions apply to this form.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_written(&self) -> &Condition {
+        self.written.as_deref().unwrap_or(&self.condition)
+    }
+
+    /// The condition that records must satisfy. That of a parsed query includes tests of the values' types.
     #[must_use]
     pub fn condition(&self) -> &Condition {
         &self.condition
@@ -279,11 +317,13 @@ impl Query {
             return Ok(());
         }
         let relocate = self.names.rebind(schema)?;
-        self.condition.visit(|part| {
-            if let Condition::On(place, _) = part {
-                relocate(place);
-            }
-        });
+        for condition in [&mut self.condition].into_iter().chain(self.written.as_deref_mut()) {
+            condition.visit(|part| {
+                if let Condition::On(place, _) = part {
+                    relocate(place);
+                }
+            });
+        }
         self.comparisons.0.iter_mut().for_each(|(place, _)| relocate(place));
         self.sort.iter_mut().flat_map(|sort| &mut sort.keys).for_each(|key| relocate(&mut key.place));
         Ok(())

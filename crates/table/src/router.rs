@@ -135,6 +135,12 @@ impl Router {
         self.cluster().and_then(|cluster| cluster.replica(group)).is_some_and(|replica| !replica.is_leader())
     }
 
+    /// Whether a node of the cluster may run an earlier release.
+    #[must_use]
+    pub fn may_have_older_nodes(&self) -> bool {
+        !self.has_level(FormatLevel::SAFE_DEFAULTS)
+    }
+
     /// Whether this node is standalone, or its cluster has reached a format level.
     pub(crate) fn has_level(&self, level: FormatLevel) -> bool {
         if self.level.load(Ordering::Relaxed) >= level.0 {

@@ -182,6 +182,9 @@ fn records_are_sorted_and_paged() {
         json!({ "records": ([99, 2_998].map(record)), "has_more": true })
     );
     assert_eq!(page("condition=%7B%22id%22:7%7D"), json!({ "records": [record(7)], "has_more": false }));
+    let unnumbered = r#"{"id":-1,"n":null}"#;
+    node.connect().ask(&format!("T.WRITE t '{unnumbered}'"), "+OK\r\n");
+    assert_eq!(page("sort=n&limit=1"), json!({ "records": [unnumbered], "has_more": true }));
     for wrong in ["sort=age", "offset=10000", "limit=-1", "condition=%7B", "order=n"] {
         assert!(page(wrong)["error"].is_string(), "{wrong}");
     }

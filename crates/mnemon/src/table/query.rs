@@ -117,7 +117,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// users.write(&User { id: 1, name: "Ada".into(), age: Some(36) }).await?;
     /// users.write(&User { id: 2, name: "Bob".into(), age: None }).await?;
     ///
-    /// let adults = users.query(r#"{"age": {">=": 18, "exists": true}}"#)?;
+    /// let adults = users.query(r#"{"age": {">=": 18}}"#)?;
     /// assert_eq!(users.select(&adults).await?[0].name, "Ada");
     /// # Ok(()) }
     /// ```
@@ -148,9 +148,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// [`Error::BadQuery`].
     pub fn query(&self, condition: &str) -> Result<Query, Error> {
         let schema = self.table.schema();
-        let query = Query::from_json(condition.as_bytes(), &schema)?;
-        let Some(layout) = self.layout_if_collated(&schema) else { return Ok(query) };
-        query.compared_by(&schema, |place| Some(layout.field_at(place)?.comparison_in(&schema, place)))
+        let layout = self.layout_if_collated(&schema);
+        let comparison = |place| Some(layout.as_ref()?.field_at(place)?.comparison_in(&schema, place));
+        Query::from_json_compared_by(condition.as_bytes(), &schema, comparison)
     }
 
     /// Folds all records. O(n).

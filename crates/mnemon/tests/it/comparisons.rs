@@ -161,7 +161,9 @@ impl Model {
         let mut found =
             (column.join)(&self.table).select((Row::ID.of::<0>(), Row::ID.of::<1>())).all().await.unwrap();
         found.sort_unstable();
-        assert_eq!(found, self.pairs(|one, other| (column.compare)(one, other).is_eq()), "{}", column.name);
+        let are_joined =
+            |one: &Row, other: &Row| !column.is_none(one) && (column.compare)(one, other).is_eq();
+        assert_eq!(found, self.pairs(are_joined), "{}", column.name);
         let mut values = self.sorted(column).into_iter().filter(|row| !column.is_none(row)).cloned();
         if let Some(extremes) = values.next().zip(values.next_back()) {
             assert!(

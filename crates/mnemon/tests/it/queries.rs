@@ -181,3 +181,31 @@ async fn a_stream_returns_all_records_on_every_placement() {
     }
     stop(nodes).await;
 }
+
+#[tokio::test]
+async fn a_parsed_query_skips_none_and_refuses_values_that_a_field_cannot_have() {
+    #[derive(Debug, PartialEq, mnemon::Record, serde::Serialize, serde::Deserialize)]
+    struct Event {
+        id: u32,
+        size: Option<u32>,
+        at: std::time::SystemTime,
+    }
+    let node = node().await;
+    let events = node.define::<Event>("events").await.unwrap();
+    let records = [(1, Some(5)), (2, None)].map(|(id, size)| Event { id, size, at: std::time::UNIX_EPOCH });
+    for record in &records {
+        events.write(record).await.unwrap();
+    }
+    let condition = r#"{"size": {">": 1}, "at": {"<": {"secs_since_epoch": 9, "nanos_since_epoch": 0}}}"#;
+    assert_eq!(events.select(&events.query(condition).unwrap()).await.unwrap(), records[..1]);
+    for (condition, remedy) in [
+        (r#"{"at": {">": "2020-01-01"}}"#, "secs_since_epoch"),
+        (r#"{"at": {">": {"seconds": 1}}}"#, "secs_since_epoch"),
+        (r#"{"size": "5"}"#, "a number"),
+    ] {
+        let of_client = mnemon::query::Query::from_json(condition.as_bytes(), &events.untyped().schema());
+        for refused in [events.query(condition), of_client] {
+            assert!(matches!(&refused, Err(Error::BadQuery(cause)) if cause.contains(remedy)), "{refused:?}");
+        }
+    }
+}

@@ -345,3 +345,19 @@ async fn info_counts_the_keys_of_a_database_without_a_local_replica() {
     assert_eq!(far.line().await, "db1:keys=2,expires=1,avg_ttl=0");
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_condition_on_a_remote_table_skips_null_at_format_level_18() {
+    let nodes = cluster_with("remote_conditions", 2, |node| {
+        node.resp(([127, 0, 0, 1], 0).into()).password("operator").max_format_level(18)
+    })
+    .await;
+    let steps = [
+        ("T.CREATE t ATTRS id,age INDEX age COPIES n1", "OK"),
+        ("T.WRITE t [1,36]", "OK"),
+        ("T.WRITE t [2,null]", "OK"),
+        (r#"T.MATCH t '{"age":{">":30}}'"#, r#"{"id":1,"age":36}"#),
+    ];
+    Client::connect(&nodes[1], 0).await.check(&steps).await;
+    stop(nodes).await;
+}

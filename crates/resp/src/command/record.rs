@@ -11,6 +11,7 @@ use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, RecordRef, Term, TermRef, json};
 
 use crate::answer::Answer;
+use crate::command::ambiguity;
 use crate::command::plan::Context;
 use crate::error_reply;
 use crate::protocol::Reply;
@@ -61,6 +62,37 @@ pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8
     Ok(Cow::Owned(table.key_bytes(&key)))
 }
 
+/// Like [`key_bytes`], for a command that is about to use the key. Also refuses an ambiguous key.
+///
+/// # Errors
+/// Returns the error reply for the client.
+pub(super) fn checked_key_bytes<'a>(
+    context: &Context<'_>,
+    table: &Table,
+    text: &'a [u8],
+) -> Result<Cow<'a, [u8]>, Answer> {
+    if table.is_database() {
+        Ok(Cow::Borrowed(text))
+    } else {
+        Ok(Cow::Owned(checked_key(context, table, text)?.1))
+    }
+}
+
+/// Parses and encodes the key of a table that is not a database, and refuses it if it is ambiguous.
+///
+/// # Errors
+/// Returns the error reply for the client.
+pub(super) fn checked_key(
+    context: &Context<'_>,
+    table: &Table,
+    text: &[u8],
+) -> Result<(Term, Vec<u8>), Answer> {
+    let key = row_key(table, text).map_err(|error| error_reply::from_table_error(&error))?;
+    let stored = table.key_bytes(&key);
+    ambiguity::check_key(context.catalog, table, text, (&key, &stored))?;
+    Ok((key, stored))
+}
+
 /// Parses a record argument into the key bytes and the row body.
 ///
 /// # Errors
@@ -105,18 +137,10 @@ fn raw(table: &Table, record: &Record, place: usize) -> Result<Vec<u8>, TableErr
 ///
 /// # Errors
 /// Fails if the JSON is not a valid term, or with `BadKey`.
-pub(super) fn row_key(table: &Table, text: &[u8]) -> Result<Term, TableError> {
-    let key = key_term(table, text)?;
+fn row_key(table: &Table, text: &[u8]) -> Result<Term, TableError> {
+    let key = attribute_term(table, 0, text)?;
     table.schema().check_key(&key)?;
     Ok(key)
-}
-
-/// Parses a key argument as a term. It need not be a valid key, so it can be a bound between keys.
-///
-/// # Errors
-/// Fails if the JSON is not a valid term.
-pub(super) fn key_term(table: &Table, text: &[u8]) -> Result<Term, TableError> {
-    attribute_term(table, 0, text)
 }
 
 /// Parses an attribute value: JSON or a bare word. For a string attribute, text that is not a JSON string is

@@ -8,6 +8,7 @@ use mnemon_table::{Object, Search, State, Table, TableError, limit_searches, lim
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::command::ambiguity::AMBIGUOUS;
 use crate::command::key::walk::KeyQuery;
 use crate::command::record;
 use crate::error_reply;
@@ -22,6 +23,8 @@ const MAX_INLINE_RECORDS: usize = 256;
 pub(crate) struct Request {
     table: Arc<Table>,
     what: QueryKind,
+    /// The search with its arguments read as strings, if they are [ambiguous](super::ambiguity).
+    of_strings: Option<Box<Search>>,
     /// Maximum size of the reply in bytes.
     max_bytes: usize,
 }
@@ -33,15 +36,25 @@ enum QueryKind {
     Keys(KeyQuery),
 }
 
+/// The error of a query that finds records only with its arguments read as strings.
+pub(crate) fn ambiguity(of_strings: &Result<Vec<Object>, TableError>) -> Option<Answer> {
+    of_strings.as_ref().is_ok_and(|found| !found.is_empty()).then_some(AMBIGUOUS)
+}
+
 impl Request {
     /// A query for records.
-    pub(crate) fn search(table: Arc<Table>, search: Search) -> Self {
-        Self { table, what: QueryKind::Search(search), max_bytes: usize::MAX }
+    pub(crate) fn search(table: Arc<Table>, search: Search, of_strings: Option<Search>) -> Self {
+        Self {
+            table,
+            what: QueryKind::Search(search),
+            of_strings: of_strings.map(Box::new),
+            max_bytes: usize::MAX,
+        }
     }
 
     /// A query for keys.
     pub(crate) fn keys(table: Arc<Table>, walk: KeyQuery) -> Self {
-        Self { table, what: QueryKind::Keys(walk), max_bytes: usize::MAX }
+        Self { table, what: QueryKind::Keys(walk), of_strings: None, max_bytes: usize::MAX }
     }
 
     /// Makes the query fail if the records exceed the client's output limit.
@@ -100,6 +113,12 @@ impl Request {
         match &self.what {
             QueryKind::Search(search) => {
                 let found = limit_searches(self.max_bytes, search.run(&self.table)).await;
+                if let Some(other) = self.search_after(&found)
+                    && let Some(refusal) =
+                        ambiguity(&Box::pin(limit_searches(self.max_bytes, other.run(&self.table))).await)
+                {
+                    return refusal;
+                }
                 self.records(found)
             }
             QueryKind::Keys(walk) => walk.answer(&self.table),
@@ -123,11 +142,22 @@ impl Request {
             return error_reply::from_table_error(&TableError::Aborted(cause));
         };
         match &self.what {
-            QueryKind::Search(search) => self.records(limit_searches_in(self.max_bytes, || {
-                search.run_in_commit(&self.table, before, ahead)
-            })),
+            QueryKind::Search(search) => {
+                let run = |search: &Search| {
+                    limit_searches_in(self.max_bytes, || search.run_in_commit(&self.table, before, ahead))
+                };
+                let found = run(search);
+                self.search_after(&found)
+                    .and_then(|other| ambiguity(&run(other)))
+                    .unwrap_or_else(|| self.records(found))
+            }
             QueryKind::Keys(walk) => walk.answer_in(&self.table, State::InCommit(before, ahead)),
         }
+    }
+
+    /// The search that must also run, given the result of the first. Pass its result to [`ambiguity`].
+    pub(crate) fn search_after(&self, found: &Result<Vec<Object>, TableError>) -> Option<&Search> {
+        self.of_strings.as_deref().filter(|_| found.as_ref().is_ok_and(Vec::is_empty))
     }
 
     pub(crate) fn records(&self, found: Result<Vec<Object>, TableError>) -> Answer {

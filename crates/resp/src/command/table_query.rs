@@ -1,11 +1,14 @@
 //! `T.` commands that read records by a condition. Each is a [`Request`] that reads from one snapshot.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use mnemon_table::query::{Access, Query};
 use mnemon_table::{KeyRange, Search, Table, TableError};
+use mnemon_term::Term;
 
 use crate::answer::Answer;
+use crate::command::ambiguity;
 use crate::command::argument::{SeenOptions, arg, is, natural};
 use crate::command::plan::{Context, Plan};
 use crate::command::record;
@@ -19,7 +22,7 @@ use crate::protocol::{Args, Reply};
 fn ask<'a>(
     context: &Context<'_>,
     args: Args<'a>,
-    search: impl FnOnce(&Table) -> Result<Search, Answer>,
+    request: fn(Arc<Table>, Args<'_>) -> Result<Request, Answer>,
 ) -> Plan<'a> {
     let table = match record::table(context, arg(args, 1)) {
         Ok(table) => table,
@@ -28,8 +31,8 @@ fn ask<'a>(
     if table.is_database() {
         return no_attributes(&table).into();
     }
-    match search(&table) {
-        Ok(search) => Plan::Query(Box::new(Request::search(table, search))),
+    match request(table, args) {
+        Ok(request) => Plan::Query(Box::new(request)),
         Err(refusal) => refusal.into(),
     }
 }
@@ -83,7 +86,7 @@ fn options<'a>(options: Args<'a>, bounds: bool, usage: &str) -> Result<Options<'
 
 /// `T.MATCH table condition [LIMIT n] [REV]`
 pub(super) fn matching<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(context, args, |table| match_search(table, args))
+    ask(context, args, match_request)
 }
 
 /// `T.EXPLAIN table condition [LIMIT n] [REV]`, or with the arguments of `T.JOIN`.
@@ -117,8 +120,9 @@ pub(super) fn describe_access(access: Access) -> (&'static str, Reply) {
     }
 }
 
-fn match_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
-    match_query(table, args).map(Search::Select)
+fn match_request(table: Arc<Table>, args: Args<'_>) -> Result<Request, Answer> {
+    let query = match_query(&table, args)?;
+    Ok(Request::search(table, Search::Select(query), None))
 }
 
 fn match_query(table: &Table, args: Args<'_>) -> Result<Query, Answer> {
@@ -130,46 +134,60 @@ fn match_query(table: &Table, args: Args<'_>) -> Result<Query, Answer> {
 
 /// `T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]`, both bounds included.
 pub(super) fn range<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(context, args, |table| range_search(table, args))
+    ask(context, args, range_request)
 }
 
-fn range_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
+/// Parses a value to search for. Also returns the string that the client may have meant instead.
+fn operand(table: &Table, place: u16, text: &[u8]) -> Result<(Term, Option<Term>), Answer> {
+    let refused = |error| error_reply::from_table_error(&error);
+    let value = record::attribute_term(table, place, text).map_err(refused)?;
+    table.schema().check_operand(place, &value).map_err(refused)?;
+    let string = ambiguity::as_string(table, place, text, &value);
+    Ok((value, string))
+}
+
+fn range_request(table: Arc<Table>, args: Args<'_>) -> Result<Request, Answer> {
     let usage = "usage: T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]";
     let options = options(args.skip(2), true, usage)?;
     let bound = |text: Option<&[u8]>| match text {
-        None => Ok(Bound::Unbounded),
-        Some(text) => record::key_term(table, text).map(Bound::Included),
+        None => Ok((Bound::Unbounded, None)),
+        Some(text) => {
+            operand(&table, 0, text).map(|(key, string)| (Bound::Included(key), string.map(Bound::Included)))
+        }
     };
-    let bounds = bound(options.from).and_then(|from| Ok((from, bound(options.to)?)));
-    let (from, to) = bounds.map_err(|error| error_reply::from_table_error(&error))?;
-    Ok(Search::Range(KeyRange { from, to, limit: options.limit, reverse: options.reverse }))
+    let ((from, from_string), (to, to_string)) = (bound(options.from)?, bound(options.to)?);
+    let range =
+        |from, to| Search::Range(KeyRange { from, to, limit: options.limit, reverse: options.reverse });
+    // A range with one bound would find all strings beyond it, so only two bounds show what the client meant.
+    let of_strings = from_string.zip(to_string).map(|(from, to)| range(from, to));
+    Ok(Request::search(table, range(from, to), of_strings))
 }
 
 /// `T.INDEXREAD table attribute value`
 pub(super) fn index_read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(context, args, |table| index_search(table, args))
+    ask(context, args, index_request)
 }
 
-fn index_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
-    let attribute = String::from_utf8_lossy(arg(args, 2)).into_owned();
+fn index_request(table: Arc<Table>, args: Args<'_>) -> Result<Request, Answer> {
+    let attribute = String::from_utf8_lossy(arg(args, 2));
     // An unknown attribute is reported later, when the search runs.
     let place = table.schema().place_of(&attribute).unwrap_or(u16::MAX);
-    let value = record::attribute_term(table, place, arg(args, 3));
-    let value = value.map_err(|error| error_reply::from_table_error(&error))?;
-    Ok(Search::Index { attribute, value })
+    let (value, string) = operand(&table, place, arg(args, 3))?;
+    let search = |value| Search::Index { attribute: attribute.to_string(), value };
+    Ok(Request::search(table, search(value), string.map(search)))
 }
 
-/// Builds the search of a query command for the given table, without a plan. Returns `None` for other
+/// Builds the request of a query command for the given table, without a plan. Returns `None` for other
 /// commands.
-pub(crate) fn search_of(
+pub(crate) fn request_of(
     splitting: Splitting,
-    table: &Table,
+    table: Arc<Table>,
     args: Args<'_>,
-) -> Option<Result<Search, Answer>> {
+) -> Option<Result<Request, Answer>> {
     Some(match splitting {
-        Splitting::Match => match_search(table, args),
-        Splitting::Range => range_search(table, args),
-        Splitting::IndexRead => index_search(table, args),
+        Splitting::Match => match_request(table, args),
+        Splitting::Range => range_request(table, args),
+        Splitting::IndexRead => index_request(table, args),
         _ => return None,
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, TableOp, When};
 use mnemon_table::{Table, TableError};
+use mnemon_term::Term;
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
@@ -31,7 +32,7 @@ fn several<'a>(
 /// `T.READ table key [key ...]`: the records under the keys.
 pub(super) fn read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(record::table(context, arg(args, 1)).and_then(|table| {
-        let key = |text: &'a [u8]| Ok(Op::Get { key: record::key_bytes(&table, text)? });
+        let key = |text: &'a [u8]| Ok(Op::Get { key: record::checked_key_bytes(context, &table, text)? });
         if args.len() == 3 {
             let op = key(arg(args, 2))?;
             return Ok(Plan::One(Target::Table(table), op, |table, _, outcome| match outcome {
@@ -129,7 +130,7 @@ fn finish_new(table: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) 
 pub(super) fn delete<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(record::writable_table(context, arg(args, 1)).and_then(|table| {
         let delete = |text: &'a [u8]| {
-            let key = record::key_bytes(&table, text)?;
+            let key = record::checked_key_bytes(context, &table, text)?;
             Ok(Op::Delete { key, cause: Cause::Delete, version: 0 })
         };
         let ops: Vec<Op<'a>> = args.skip(2).iter().map(delete).collect::<Result<_, Answer>>()?;
@@ -180,12 +181,13 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
         }
         Op::Increment { key: key.into(), by }
     } else {
-        counter_op(&table, key, attribute, by).map_err(|error| error_reply::from_table_error(&error))?
+        let (key, _) = record::checked_key(context, &table, key)?;
+        counter_op(&table, &key, attribute, by).map_err(|error| error_reply::from_table_error(&error))?
     };
     Ok(Plan::One(Target::Table(table), op, finish_count))
 }
 
-fn counter_op(table: &Table, key: &[u8], attribute: &[u8], by: i64) -> Result<Op<'static>, TableError> {
+fn counter_op(table: &Table, key: &Term, attribute: &[u8], by: i64) -> Result<Op<'static>, TableError> {
     let schema = table.schema();
     let place = std::str::from_utf8(attribute).ok().and_then(|name| schema.place_of(name));
     let Some(place) = place.filter(|place| *place > 0) else {
@@ -194,7 +196,7 @@ fn counter_op(table: &Table, key: &[u8], attribute: &[u8], by: i64) -> Result<Op
         let cause = format!("cannot use {name:?} as a counter attribute; the non-key attributes are {known}");
         return Err(TableError::BadRecord { table: table.name(), cause });
     };
-    table.counter_op(&record::row_key(table, key)?, place, by)
+    table.counter_op(key, place, by)
 }
 
 fn finish_count(table: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {

@@ -8,6 +8,7 @@ use mnemon_table::{Table, TableError};
 
 use super::{Caller, split};
 use crate::answer::Answer;
+use crate::command::request::ambiguity;
 use crate::command::{Command, Context, Plan, Request, Run, find};
 use crate::error_reply;
 use crate::long_work::aside;
@@ -30,7 +31,15 @@ impl PendingCommit {
         let answer = self.wait(async |attempt| {
             let table = attempt.groups_mut().use_whole(request.table()).await?;
             if let Some(search) = request.as_search() {
-                return match attempt.search(table, search.clone()).await {
+                let found = attempt.search(table, search.clone()).await;
+                if let Some(other) = request.search_after(&found) {
+                    match attempt.search(table, other.clone()).await {
+                        Err(cause) if cause.is_retryable() => return Err(cause.into()),
+                        of_strings if let Some(refusal) = ambiguity(&of_strings) => return Ok(refusal),
+                        _ => {}
+                    }
+                }
+                return match found {
                     Err(cause) if cause.is_retryable() => Err(cause.into()),
                     found => Ok(request.records(found)),
                 };

@@ -19,8 +19,7 @@ use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::database::check_none_protected;
 use crate::command::key::walk;
-use crate::command::request::Request;
-use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
+use crate::command::{Command, Family, Splitting, describe_partitioned, flag, request_of};
 use crate::executor::{PendingReply, is_first_attempt};
 use crate::protocol::{Args, ArgsBuf, Reply};
 
@@ -72,6 +71,16 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
             return Err(ready(TWO_DATABASES));
         }
         return splitter.on_all_partitions(name, &of);
+    }
+    // An earlier release gives the text of a condition another meaning, so it receives the parsed query instead.
+    if command.splitting == Splitting::Match
+        && catalog.router().may_have_older_nodes()
+        && let Some(name) = tables.first().filter(|name| database_number(name).is_none())
+        && directory.remote_group(name).is_some()
+        && let Some(request) =
+            catalog.get(name).ok().and_then(|table| request_of(Splitting::Match, table, args))
+    {
+        return Err(request.map_err(ready)?.start(&caller.host));
     }
     check_same_group(&directory, &tables).map_err(|cause| refused(&cause))?;
     let table = tables.into_iter().next().unwrap_or_else(|| format!("db{}", caller.database));
@@ -239,9 +248,9 @@ impl Splitter<'_> {
             }
             return Ok((of.destinations().map(|to| self.call_with(to, [])).collect(), Merge::Sum));
         }
-        let Some(search) = search_of(command.splitting, &table, args).filter(|_| is_table) else {
+        let Some(request) = request_of(command.splitting, table, args).filter(|_| is_table) else {
             return Err(refused(&catalog.directory().absence(name)));
         };
-        Err(Request::search(table, search.map_err(ready)?).start(&caller.host))
+        Err(request.map_err(ready)?.start(&caller.host))
     }
 }

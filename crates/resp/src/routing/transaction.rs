@@ -19,7 +19,7 @@ use super::{
     with_partition_name, with_script_source,
 };
 use crate::answer::Answer;
-use crate::command::{Command, Family, Splitting, search_of};
+use crate::command::{Command, Family, Splitting, request_of};
 use crate::executor::TrackedCall;
 use crate::failure::is_cross_group;
 use crate::operator::decoded;
@@ -119,10 +119,8 @@ pub(crate) fn destinations(
             }
             Some(of) => {
                 let table = catalog.get(&name).map_err(|refused| Answer::refused(&refused))?;
-                match table.partition_of_search(
-                    &of,
-                    &search_of(command.splitting, &table, args).ok_or(WHOLE_TABLE)??,
-                ) {
+                let request = request_of(command.splitting, table.clone(), args).ok_or(WHOLE_TABLE)??;
+                match request.as_search().and_then(|search| table.partition_of_search(&of, search)) {
                     Some(only) => used.push(of.destination(only)),
                     None => used.extend(of.destinations()),
                 }

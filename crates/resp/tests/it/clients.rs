@@ -10,7 +10,7 @@ mod redis_rs;
 mod scripted;
 
 /// Skips a test whose client is missing, or fails if clients are required.
-fn skip(client: &str, why: &str) {
+pub(crate) fn skip(client: &str, why: &str) {
     let required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");
     assert!(!required, "{client} cannot be used and MNEMON_REQUIRE_CLIENTS is set: {why}");
     println!("skipped: {client} cannot be used: {why}");

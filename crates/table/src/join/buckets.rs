@@ -85,6 +85,9 @@ pub(super) fn feed(value: TermRef<'_>, hasher: &mut impl Hasher) {
         TermRef::Int(int) => hasher.write_i64(int),
         TermRef::Float(float) if float as i64 as f64 == float => hasher.write_i64(float as i64),
         TermRef::Float(float) => hasher.write_u64(float.to_bits()),
+        TermRef::Atom(_) if let Some(large) = value.as_large_int() => {
+            feed(TermRef::Float(large as f64), hasher)
+        }
         TermRef::Atom(name) => name.as_bytes().hash(hasher),
         TermRef::Binary(bytes) => bytes.hash(hasher),
         TermRef::Tuple(elements) | TermRef::List(elements) => {

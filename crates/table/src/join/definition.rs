@@ -32,7 +32,8 @@ pub struct Input {
     pub table: Arc<Table>,
     /// The conditions that its records must satisfy. Their limits and directions are ignored.
     pub filters: Vec<Query>,
-    /// Attributes of this table, each with the attribute of an earlier table that it must equal.
+    /// Attributes of this table, each with the attribute of an earlier table that it must equal. `nil` equals
+    /// nothing.
     pub on: Vec<(AttributeRef, AttributeRef)>,
 }
 

@@ -94,9 +94,7 @@ impl Accumulator {
             Some(Function::Max) => Some(Ordering::Greater),
             None => None,
         };
-        if self.value.is_none()
-            || better.is_some_and(|better| column.comparison().compare(value, self.view()) == better)
-        {
+        if self.value.is_none() || better.is_some_and(|better| column.compare(value, self.view()) == better) {
             memory.reserve(term_bytes(value))?;
             if let Some(old) = self.value.replace(value.to_term()?) {
                 memory.release(term_bytes(old.view()));

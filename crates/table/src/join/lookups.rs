@@ -10,7 +10,7 @@ use super::plan::{Place, Source};
 use super::reader::{Context, Reader};
 use crate::error::TableError;
 use crate::object::Object;
-use crate::query::{Comparison, MAX_SPANS, Query, Test};
+use crate::query::{Comparison, MAX_SPANS, Query, Test, equal_counterpart};
 
 /// A query compares each record with its list of keys, so long lists pay off only if they save round trips.
 const REMOTE_KEYS_PER_QUERY: usize = 128;
@@ -71,7 +71,12 @@ impl Lookups {
         let concurrency = if may_wait && context.transaction.is_none() { CONCURRENT_QUERIES } else { 1 };
         let mut opening = Vec::new();
         while opening.len() < concurrency && self.values.len() > 0 {
-            let values: Vec<Term> = self.values.by_ref().take(per_query).collect();
+            let mut values: Vec<Term> = self.values.by_ref().take(per_query).collect();
+            if typing.comparison.collation.is_plain_except_for_nil() {
+                values.extend(Vec::from_iter(
+                    values.iter().filter_map(|value| equal_counterpart(value.view())),
+                ));
+            }
             // With the filter, the query might use the filter's index instead of this one.
             let comparison =
                 values.iter().map(Term::view).fold(typing.comparison.clone(), Comparison::for_operand);

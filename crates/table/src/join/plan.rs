@@ -1,12 +1,13 @@
 //! The planner. It uses only schemas, so it needs no replica. It does not reorder tables.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use mnemon_term::{Collation, Term};
+use mnemon_term::{Collation, Term, TermRef};
 
 use super::{AttributeRef, Expression, Function, Input, Join, MAX_EXPRESSIONS, MAX_TABLES, Typing};
 use crate::error::TableError;
-use crate::query::{Access, Comparison, Query, Test};
+use crate::query::{Access, Query, Test, can_be_equal, sort_order};
 use crate::schema::Schema;
 use crate::table::Table;
 
@@ -40,17 +41,21 @@ pub(super) struct Place {
     pub(super) input: usize,
     pub(super) attribute: u16,
     pub(super) typing: Arc<Typing>,
+    /// Whether a Rust type or a collation determines its order.
+    has_own_order: bool,
 }
 
 impl Place {
     fn new(AttributeRef { input, name, typing }: &AttributeRef, schema: &Schema) -> Result<Self, TableError> {
         let attribute = schema.checked_place_of(name)?;
+        let is_typed = typing.is_some();
         let typing = typing.clone().unwrap_or_else(|| match schema.collation(attribute) {
             // As in conditions, an optional number keeps the standard order.
             Collation::Nullable => Arc::default(),
             collation => Arc::new(Typing { comparison: collation.clone().into(), form: None }),
         });
-        Ok(Self { input: *input, attribute, typing })
+        let has_own_order = is_typed || !typing.comparison.is_plain();
+        Ok(Self { input: *input, attribute, typing, has_own_order })
     }
 }
 
@@ -74,8 +79,12 @@ impl Column {
         self.place.as_ref().filter(|_| keeps_type).map(|place| &*place.typing)
     }
 
-    pub(super) fn comparison(&self) -> &Comparison {
-        self.typing().map_or(Comparison::PLAIN, |typing| &typing.comparison)
+    /// Compares two of the column's values.
+    pub(super) fn compare(&self, one: TermRef<'_>, other: TermRef<'_>) -> Ordering {
+        match self.typing().filter(|_| self.place.as_ref().is_some_and(|place| place.has_own_order)) {
+            Some(typing) => typing.comparison.compare(one, other),
+            None => sort_order(one, other),
+        }
     }
 }
 
@@ -168,7 +177,18 @@ impl Source {
         let schema: Arc<Schema> = Arc::clone(&table.schema());
         let mut on = Vec::new();
         for (own, other) in &input.on {
-            on.push((Place::new(own, &schema)?, place_of(other, earlier)?));
+            let (left, right) = (Place::new(own, &schema)?, place_of(other, earlier)?);
+            let source = &earlier[right.input];
+            if !(left.has_own_order
+                || right.has_own_order
+                || can_be_equal((&schema, left.attribute), (&source.schema, right.attribute)))
+            {
+                return Err(TableError::BadQuery(format!(
+                    "attribute {:?} of table {name:?} and attribute {:?} of table {:?} have types that are never equal",
+                    own.name, other.name, source.step.table
+                )));
+            }
+            on.push((left, right));
         }
         let filter = Query::intersection(&input.filters, &schema)?;
         let access = table.explain_query(&filter)?.access;

@@ -44,8 +44,7 @@ impl Sorter {
 
 fn compare(one: &OwnedRow, other: &OwnedRow, plan: &Plan) -> Ordering {
     for &(column, is_descending) in &plan.order {
-        let ordering =
-            plan.columns[column].comparison().compare(one.values[column].view(), other.values[column].view());
+        let ordering = plan.columns[column].compare(one.values[column].view(), other.values[column].view());
         if ordering.is_ne() {
             return if is_descending { ordering.reverse() } else { ordering };
         }

@@ -47,6 +47,7 @@ impl Typing {
     }
 
     /// Calls `read` with a stored value of the attribute `other` in this attribute's form, unless that cannot represent it.
+    /// A missing value matches nothing, so it is never passed.
     #[inline]
     pub(super) fn with_value_of<R>(
         &self,
@@ -55,8 +56,7 @@ impl Typing {
         read: impl FnOnce(TermRef<'_>) -> R,
     ) -> Option<R> {
         other.with_loaded(value, |value| match self.form {
-            // Here `nil` stands for the default, and not for `None`.
-            _ if value.is_nil() && !self.comparison.collation.resolve(value).is_nil() => None,
+            _ if value.is_nil() => None,
             None => Some(read(value)),
             Some(form) => form
                 .round(value)

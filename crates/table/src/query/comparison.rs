@@ -9,7 +9,7 @@ use mnemon_term::key::KeyBytes;
 use mnemon_term::{Collation, Keying, Term, TermRef};
 use serde::{Deserialize, Serialize};
 
-use super::{Synonyms, Test, equal};
+use super::{Synonyms, Test, equal, equal_counterpart};
 
 /// Decodes two terms and compares their values. Returns `None` if one cannot be decoded, or if they have no order.
 pub type Compare = fn(TermRef<'_>, TermRef<'_>) -> Option<Ordering>;
@@ -122,7 +122,9 @@ impl Comparison {
             return true;
         }
         if collation.is_plain_except_for_nil() {
-            return equal(collation.resolve(one), collation.resolve(other), Keying::Numeric);
+            let (one, other) = (collation.resolve(one), collation.resolve(other));
+            return equal(one, other, Keying::Numeric)
+                || equal_counterpart(one).is_some_and(|number| number.view().exact_eq(other));
         }
         collation.sort_bytes(one) == collation.sort_bytes(other)
     }

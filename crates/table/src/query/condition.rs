@@ -1,5 +1,7 @@
 //! Conditions on records: tests of single attributes, joined by and, or, not.
 
+use std::cmp::Ordering;
+
 use mnemon_term::{Keying, RecordRef, Term, TermRef};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +29,8 @@ pub enum Condition {
 /// A test of one attribute.
 ///
 /// Values compare in Erlang's standard order, in which 1 and 1.0 are equal and number < atom < tuple < map < list <
-/// binary: `nil` is an atom, hence greater than every number.
+/// binary: `nil` is an atom, hence greater than every number. The match language differs: its orderings match only
+/// values of the operand's type.
 ///
 /// Equality has one extension: an atom other than `nil`, `true` and `false` equals the string with the same
 /// characters, including inside tuples, lists and map values. A unit variant written by a Rust program
@@ -74,6 +77,31 @@ impl Test {
     }
 
     /// The values with which the attribute is compared.
+    pub(super) fn operands(&self) -> &[Term] {
+        match self {
+            Self::Ne(term) | Self::Lt(term) | Self::Le(term) | Self::Gt(term) | Self::Ge(term) => {
+                std::slice::from_ref(term)
+            }
+            _ => self.equal_values().unwrap_or_default(),
+        }
+    }
+
+    /// The same ordering with its operand rounded to `bound`. `rounding` is how `bound` compares with the operand.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_bound(&self, bound: Term, rounding: Ordering) -> Self {
+        match (self, rounding) {
+            (Self::Lt(_), Ordering::Equal) | (Self::Lt(_) | Self::Le(_), Ordering::Greater) => {
+                Self::Lt(bound)
+            }
+            (Self::Lt(_) | Self::Le(_), _) => Self::Le(bound),
+            (Self::Gt(_), Ordering::Equal) | (Self::Gt(_) | Self::Ge(_), Ordering::Less) => Self::Gt(bound),
+            (Self::Gt(_) | Self::Ge(_), _) => Self::Ge(bound),
+            _ => self.clone(),
+        }
+    }
+
+    /// The values with which the attribute is compared, for changing them.
     #[doc(hidden)]
     pub fn operands_mut(&mut self) -> &mut [Term] {
         match self {

@@ -88,7 +88,8 @@ impl Query {
         let mut portable = self.clone();
         let mut is_exact = self.relax(&mut portable.condition, true);
         is_exact &= portable.refinement.take().is_none();
-        if portable.condition.check().is_err() {
+        // The translation of a parsed condition may already exceed the limits.
+        if portable.condition.check().is_err() && self.condition.check().is_ok() {
             (portable.condition, is_exact) = (Condition::all(), false);
         }
         portable.comparisons.0.retain(|(_, of)| !of.collation.is_plain());

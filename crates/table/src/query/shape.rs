@@ -9,7 +9,7 @@ impl Query {
     /// The condition and sort order, with `?` for each value.
     pub(crate) fn shape(&self, schema: &Schema) -> String {
         let Ok(query) = self.adapted_to(schema) else { return "?".to_owned() };
-        let mut text = describe(&query.condition, schema);
+        let mut text = describe(query.as_written(), schema);
         text.truncate(text.floor_char_boundary(MAX_BYTES));
         if let Some(sort) = query.sort() {
             let names = Vec::from_iter(sort.keys.iter().map(|key| name(key.place, schema)));

@@ -77,8 +77,7 @@ impl Schema {
     /// # Errors
     /// `BadKey`.
     pub fn check_key<'t>(&self, key: impl Into<TermRef<'t>>) -> Result<(), TableError> {
-        let field = self.record_type().and_then(|known| known.fields.first());
-        self.check_key_of(key, field.unwrap_or(&FieldType::Other))
+        self.check_key_of(key, self.field_type(0))
     }
 
     /// Like `check_key`, but uses `field` as the Rust type of the key.

@@ -91,6 +91,11 @@ impl Schema {
         self.0.record_type.0.get()?.as_ref()
     }
 
+    /// The Rust type of the attribute at this position, as far as this node knows it.
+    pub(crate) fn field_type(&self, place: u16) -> &FieldType {
+        self.record_type().and_then(|known| known.fields.get(usize::from(place))).unwrap_or(&FieldType::Other)
+    }
+
     /// Validates an untyped record against the attributes and the table's Rust type. Returns it as that type
     /// would encode it, so that each value has one canonical form.
     ///

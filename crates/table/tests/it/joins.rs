@@ -92,7 +92,8 @@ async fn nested_loops(join: &Join) -> Vec<Vec<i64>> {
             });
             let tests = Vec::from_iter(tests);
             for record in &records {
-                if tests.iter().all(|(own, test)| test.passes(record[*own].view())) {
+                if tests.iter().all(|(own, test)| !record[*own].is_nil() && test.passes(record[*own].view()))
+                {
                     rows.push(row.iter().chain([record]).cloned().collect());
                 }
             }
