@@ -22,7 +22,7 @@ const SMALL_DISKS: [u64; 5] = [16 << 10, 150 << 10, 300 << 10, 1_500 << 10, 5 <<
 
 impl Scenario {
     /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
-    /// operations, most of them with faults. Two seeds in five have workers, and three in seven have small messages.
+    /// operations, most of them with faults. Two seeds in five have workers, and up to three in seven have small messages.
     /// Odd seeds share their databases from the start, unless they need a local one.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
@@ -34,10 +34,13 @@ impl Scenario {
         scenario.settings.shares_databases = seed % 2 == 1
             && !scenario.settings.start_on_old_version
             && !scenario.tables.iter().any(is_local_database);
-        // Each piece takes a round trip, so the initial rows get only two each. Level 18 has no pieces.
-        let has_small_messages = seed % 7 < 3 && !scenario.settings.start_on_old_version;
-        scenario.settings.max_message_bytes =
-            has_small_messages.then(|| (16 << 10).max(80 * scenario.settings.row_bytes));
+        // Each piece takes a round trip, so the initial rows get only two each, and a new node must get them in time.
+        let Settings { initial_rows, row_bytes, max_latency_ms, .. } = scenario.settings;
+        let pieces = if row_bytes > 100 { 2 * initial_rows * scenario.tables.len() } else { 0 };
+        let is_quick = pieces as u64 * max_latency_ms <= 8_000;
+        // Level 18 has no pieces.
+        let has_small_messages = seed % 7 < 3 && is_quick && !scenario.settings.start_on_old_version;
+        scenario.settings.max_message_bytes = has_small_messages.then(|| (16 << 10).max(80 * row_bytes));
         scenario
     }
 
