@@ -30,6 +30,11 @@ impl Failure {
         Self::new("OUTCOMEUNKNOWN", message)
     }
 
+    /// The failure of a request on several tables, whose `NOTABLE` may concern any of them.
+    pub(crate) fn on_several_tables(self) -> Self {
+        if self.code == "NOTABLE" { Self::new("ERR", self) } else { self }
+    }
+
     /// Whether the request may have had an effect. All other errors promise that it had none.
     pub(crate) fn is_unknown(&self) -> bool {
         matches!(self.code.as_str(), "OUTCOMEUNKNOWN" | "INCOMPLETE")

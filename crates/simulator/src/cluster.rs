@@ -26,7 +26,7 @@ use crate::operations::membership::can_lose_a_node;
 use crate::report::Milestone;
 use crate::scenario::Scenario;
 use crate::tables::Table;
-use crate::timeline::{self, note};
+use crate::timeline::{self, Moment, note};
 use crate::workloads::Workload;
 
 /// How often the state of the nodes is polled.
@@ -196,6 +196,11 @@ impl Cluster {
     pub(crate) fn running_member(&self, position: usize) -> usize {
         let mut members = (position..position + self.nodes.len()).map(|position| self.member(position));
         members.find(|node| self.is_running(*node)).unwrap_or_else(|| self.member(position))
+    }
+
+    /// Whether none of these tables, each given by its position and an era, may have been reset before `end`.
+    pub(crate) fn eras_last_until(&self, eras: &[(usize, usize)], end: Moment) -> bool {
+        eras.iter().all(|(table, era)| end <= self.tables[*table].eras.borrow()[*era].until)
     }
 
     pub(crate) fn is_member(&self, node: usize) -> bool {

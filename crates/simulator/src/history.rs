@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::invariants::backups::Backup;
 use crate::invariants::balances::{Audit, Transfer};
+use crate::invariants::connection_order::Pipeline;
 use crate::machine;
 use crate::tables::Table;
 use crate::timeline::{self, Moment};
@@ -100,6 +101,7 @@ pub(crate) struct History {
     pub(crate) backups: RefCell<Vec<Backup>>,
     pub(crate) transfers: RefCell<Vec<Transfer>>,
     pub(crate) audits: RefCell<Vec<Audit>>,
+    pub(crate) pipelines: RefCell<Vec<Pipeline>>,
     last_value: Cell<u64>,
 }
 

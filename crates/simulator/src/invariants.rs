@@ -6,6 +6,7 @@ pub(crate) mod availability;
 pub(crate) mod backups;
 pub(crate) mod balances;
 pub(crate) mod catch_up;
+pub(crate) mod connection_order;
 pub(crate) mod continuity;
 pub(crate) mod convergence;
 mod counters;
@@ -88,8 +89,10 @@ pub enum Invariant {
     IdleTraffic,
     /// A cluster backup has every table, shows the strong ones at one instant, and pauses writers only briefly.
     Backups,
-    /// A transfer between two tables takes effect once, and no transaction, attempt or backup sees a part of it.
+    /// A transfer between two tables takes effect once, and no reader, backup or restore keeps a part of it.
     Balances,
+    /// The commands of a connection take effect in the order in which they were sent.
+    ConnectionOrder,
     /// No two rows have the same value in a unique index.
     Uniqueness,
     /// Durable servers apply each call, message and timer once and in order, and perform each effect at least once.
@@ -129,6 +132,7 @@ pub(crate) fn check_history(cluster: &Cluster) {
     ];
     backups::check(cluster);
     balances::check(cluster);
+    connection_order::check(cluster);
     for table in &cluster.tables {
         for calls in cluster.history.by_key(table, false) {
             checks.iter().for_each(|(invariant, check)| invariant.require(table, check(&calls)));

@@ -5,6 +5,7 @@ pub(crate) mod backups;
 mod identity;
 pub(crate) mod membership;
 mod restarts;
+mod restores;
 mod settings;
 pub(crate) mod tables;
 mod transforms;
@@ -100,6 +101,8 @@ pub enum NodeOperation {
     Unmount(usize),
     /// Takes a few cluster backups, while a client writes to all tables in turn.
     Backup,
+    /// Backs up the strong replicated tables, and restores them together a little later.
+    RestoreAll,
 }
 
 /// Whether an operation took effect. An error does not violate an invariant by itself.
@@ -135,7 +138,7 @@ impl Operation {
     /// The size of the smallest cluster in which the operation is possible.
     pub(crate) fn min_nodes(&self) -> usize {
         use NodeOperation::{
-            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, RestoreAll, Revert, RollingRestart,
             StopIfAllowed, Unmount, Wipe,
         };
         use TableOperation::{
@@ -146,7 +149,7 @@ impl Operation {
             Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_) | Unmount(_)) => 3,
             Self::Nodes(Leave | DetachedLeave { .. } | Recover)
             | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
-            Self::Nodes(Backup | Join | RollingRestart | StopIfAllowed(_))
+            Self::Nodes(Backup | RestoreAll | Join | RollingRestart | StopIfAllowed(_))
             | Self::Table(_, Recreate(_) | Place(_) | Partition { .. } | Transform)
             | Self::Table(_, ChangeStorage(_) | Clear | Restore { .. }) => 1,
         }
@@ -155,12 +158,14 @@ impl Operation {
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
         use NodeOperation::{
-            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, RestoreAll, Revert, RollingRestart,
             StopIfAllowed, Unmount, Wipe,
         };
         match self {
             Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_) | Unmount(_)) => true,
-            Self::Nodes(Backup | Join | Leave | DetachedLeave { .. } | RollingRestart | StopIfAllowed(_))
+            Self::Nodes(
+                Backup | RestoreAll | Join | Leave | DetachedLeave { .. } | RollingRestart | StopIfAllowed(_),
+            )
             | Self::Table(..) => false,
         }
     }
@@ -168,7 +173,7 @@ impl Operation {
     /// The number of machines that the operation takes from [`Cluster::spare`]. A run creates them at its start.
     pub(crate) fn spare_machines(&self) -> usize {
         use NodeOperation::{
-            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, RestoreAll, Revert, RollingRestart,
             StopIfAllowed, Unmount, Wipe,
         };
         match self {
@@ -182,7 +187,7 @@ impl Operation {
                 | RollingRestart
                 | StopIfAllowed(_),
             )
-            | Self::Nodes(Wipe(_) | Revert(_) | Unmount(_) | Backup)
+            | Self::Nodes(Wipe(_) | Revert(_) | Unmount(_) | Backup | RestoreAll)
             | Self::Table(..) => 0,
         }
     }
@@ -200,6 +205,7 @@ impl Operation {
                 skipped("the cluster is not calm")
             }
             Self::Nodes(NodeOperation::Backup) => backups::back_up_under_load(cluster, via).await,
+            Self::Nodes(NodeOperation::RestoreAll) => restores::restore_all(cluster, via).await,
             Self::Nodes(NodeOperation::Join) => membership::join(cluster).await,
             Self::Nodes(NodeOperation::Leave) => membership::leave(cluster, via).await,
             Self::Nodes(NodeOperation::DetachedLeave { cancel_after_ms }) => {
@@ -256,19 +262,20 @@ impl TableOperation {
 
 impl NodeOperation {
     define_kinds! {
-            Self::Join => "join",
-            Self::Leave => "leave",
-            Self::DetachedLeave { .. } => "detached-leave",
-            Self::Forget(_) => "forget",
-            Self::Replace(_) => "replace",
-            Self::Recover => "recover",
-            Self::RollingRestart => "rolling-restart",
-            Self::StopIfAllowed(_) => "stop-if-allowed",
-            Self::Wipe(_) => "wipe",
-            Self::Revert(_) => "revert",
-    Self::Unmount(_) => "unmount",
-            Self::Backup => "backup",
-        }
+        Self::Join => "join",
+        Self::Leave => "leave",
+        Self::DetachedLeave { .. } => "detached-leave",
+        Self::Forget(_) => "forget",
+        Self::Replace(_) => "replace",
+        Self::Recover => "recover",
+        Self::RollingRestart => "rolling-restart",
+        Self::StopIfAllowed(_) => "stop-if-allowed",
+        Self::Wipe(_) => "wipe",
+        Self::Revert(_) => "revert",
+        Self::Unmount(_) => "unmount",
+        Self::Backup => "backup",
+        Self::RestoreAll => "restore-all",
+    }
 }
 
 /// Sends an administrative command, and notes it and its result in the timeline.

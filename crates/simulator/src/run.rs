@@ -16,9 +16,9 @@ use crate::machine::network::Network;
 use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::scripts::{
-    abandoned_leaves, absent_nodes, backup_pause, costs, deletions, eviction, forget_during_split,
-    graceful_stops, guarantees, large_searches, locked_rows, lost_replies, lost_target, missed_tables,
-    outdated_partitions, replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk,
+    abandoned_leaves, absent_nodes, backup_pause, blocked_clients, costs, deletions, eviction,
+    forget_during_split, graceful_stops, guarantees, large_searches, locked_rows, lost_replies, lost_target,
+    missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk,
     stalled_requests, stalled_switch, turnover, two_copies, wrong_directories,
 };
 use crate::timeline::{self, NodeLogs, note};
@@ -106,6 +106,8 @@ pub enum Mode {
     Costs,
     /// Writes beside rows whose transactions cannot be decided. Needs three nodes and no tables.
     LockedRows,
+    /// Blocking pops through every node, on several placements. Needs three nodes and no tables.
+    BlockedClients,
     /// A full cache while a node fails. The seed chooses the placement, policy and fault. Needs three nodes and no tables.
     Eviction,
     /// Joins that read many pages from other nodes. Needs three nodes and no tables.
@@ -227,6 +229,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Eviction => eviction::check(cluster).await,
         Mode::LargeSearches => large_searches::check(cluster).await,
         Mode::LockedRows => locked_rows::check(cluster).await,
+        Mode::BlockedClients => blocked_clients::check(cluster).await,
         Mode::GracefulRestarts => {
             create_tables(cluster).await;
             two_copies::check_graceful_restarts(cluster).await;

@@ -4,6 +4,7 @@ pub(crate) mod bank;
 mod counters;
 mod handles;
 mod lists;
+mod pipelines;
 mod rows;
 pub(crate) mod subscriptions;
 mod tickets;
@@ -56,6 +57,8 @@ pub enum Workload {
     SpreadLists,
     /// Transfers amounts between the accounts of two tables, and adds up the balances.
     Bank,
+    /// Writes to several tables and partitions in one pipeline, while another client reads the rows.
+    Pipelines,
     /// Gives the tables a unique index, and makes rows compete for a few of its values.
     Tickets,
     /// Calls durable servers. It excludes all other workloads, and has its own [scenarios](crate::Scenario::for_servers).
@@ -72,7 +75,7 @@ impl Workload {
             }
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
             Self::ClosureTransactions | Self::Tickets => table.database().is_none() && !table.is_eventual(),
-            Self::SpreadLists | Self::Bank => !table.is_eventual(),
+            Self::SpreadLists | Self::Bank | Self::Pipelines => !table.is_eventual(),
             Self::Subscriptions | Self::Servers => false,
         }
     }
@@ -186,6 +189,7 @@ impl TableClient {
             Workload::SpreadLists => self.spread_transaction().await,
             Workload::Tickets => self.take_tickets().await,
             Workload::Bank => self.use_bank(is_write).await,
+            Workload::Pipelines => self.send_pipeline().await,
             Workload::BlockingPops if is_write => self.push().await,
             Workload::BlockingPops => self.pop().await,
             Workload::Expiry if is_write => self.write_expiring().await,

@@ -28,6 +28,14 @@ pub(crate) async fn metrics(cluster: &Cluster, node: usize) -> Result<String, Fa
     Ok(request(cluster, node, "GET /metrics", "").await?.1)
 }
 
+/// A table as JSON Lines. The text ends early if the export fails after it has begun.
+pub(crate) async fn export(cluster: &Cluster, node: usize, table: &str) -> Result<String, Failure> {
+    match request(cluster, node, &format!("GET /api/v1/tables/{table}/export?format=jsonl"), "").await? {
+        (200, lines) => Ok(lines),
+        failed => decode(failed),
+    }
+}
+
 /// The replicas of a table and of its partitions, as a node sees them.
 pub(crate) async fn replicas(
     cluster: &Cluster,

@@ -63,7 +63,8 @@ impl Backup {
                     }
                     _ => unreachable!("all keys are strings"),
                 };
-                if let Some((bank, account)) = Bank::account(key) {
+                let position = cluster.tables.iter().position(|known| known.name == table.name());
+                if let Some((bank, account)) = position.and_then(|table| Bank::account(table, key)) {
                     banks.entry(bank).or_default()[account] +=
                         balance(&entry).expect("an account has a balance");
                 }
@@ -75,7 +76,7 @@ impl Backup {
             });
         traversed.expect("the rows match their schemas");
         banks.retain(|bank, _| {
-            bank.0.iter().all(|(table, _)| keys.contains_key(&cluster.tables[*table].name))
+            bank.tables.iter().all(|(table, _)| keys.contains_key(&cluster.tables[*table].name))
         });
         let ended = timeline::now();
         let audit =

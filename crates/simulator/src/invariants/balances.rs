@@ -30,12 +30,10 @@ pub(super) fn check(cluster: &Cluster) {
     let transfers = cluster.history.transfers.borrow();
     for audit in cluster.history.audits.borrow().iter() {
         let Audit { bank, auditor, balances, end, .. } = audit;
-        let is_current =
-            |(table, era): &(usize, usize)| *end <= cluster.tables[*table].eras.borrow()[*era].until;
-        if bank.0.iter().all(is_current)
+        if cluster.eras_last_until(&bank.tables, *end)
             && let Err(cause) = check_audit(audit, &transfers)
         {
-            let [first, second] = bank.0.map(|(table, _)| &cluster.tables[table]);
+            let [first, second] = bank.tables.map(|(table, _)| &cluster.tables[table]);
             let message = format!(
                 "at {end}, {auditor} saw the balances {balances:?} in the bank shared with {}: {cause}",
                 second.name
@@ -77,7 +75,7 @@ fn check_audit(audit: &Audit, transfers: &[Transfer]) -> Checked {
 mod tests {
     use super::*;
 
-    const BANK: Bank = Bank([(0, 0), (1, 0)]);
+    const BANK: Bank = Bank { tables: [(0, 0), (1, 0)], round: 0 };
 
     /// Checks an audit from 10 to 20 ms, after a transfer of 5 that started at 0 ms.
     fn is_valid(outcome: Outcome, end_ms: u64, [first, second]: [i64; 2]) -> bool {

@@ -35,8 +35,11 @@ pub(crate) fn check(
     let has_restarts = kinds().any(|kind| kind == "rolling-restart");
     let must_serve =
         |table: &Table| table.is_served_by(node) && (!has_restarts || survives_restarts(cluster, table));
-    let is_covered =
-        if workload == Workload::Bank { cluster.tables.iter().all(must_serve) } else { must_serve(table) };
+    let is_covered = if matches!(workload, Workload::Bank | Workload::Pipelines) {
+        cluster.tables.iter().all(must_serve)
+    } else {
+        must_serve(table)
+    };
     // Clients that compete for a row abort each other, and a client's connection may predate its node's restart.
     let is_expected = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT" | NOT_CONNECTED);
     // A table that a program creates at its start has no index for tickets.

@@ -17,7 +17,7 @@ use crate::timeline::{self, Moment};
 use crate::workloads::TableClient;
 
 /// The time between the backup and the restore, in which clients write rows that the restore must remove.
-const PAUSE: Duration = Duration::from_millis(300);
+pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// How often the operator repeats an interrupted restore, and the pause before each attempt.
 const REPEATS: usize = 5;
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
@@ -116,7 +116,7 @@ async fn repeat_restore(cluster: &Cluster, table: &Table, via: usize, path: &str
 }
 
 /// Starts a background job and waits until it has ended.
-async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
+pub(super) async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
     let work = async {
         let started_ms = cluster.nodes[via].started_ms.get();
         let mut job = loop {

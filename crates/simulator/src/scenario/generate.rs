@@ -342,6 +342,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         NodeOperation::Revert(first),
         NodeOperation::Unmount(first),
         NodeOperation::Backup,
+        NodeOperation::RestoreAll,
     ];
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
 }

@@ -1,5 +1,7 @@
 //! The bank workload: transfers between the accounts of two tables, whose balances add up to zero.
 
+mod listings;
+
 use std::sync::Arc;
 
 use mnemon_table::query::Query;
@@ -21,21 +23,47 @@ const ACCOUNTS: usize = 6;
 /// An amount for each account.
 pub(crate) type Balances = [i64; ACCOUNTS];
 
-/// The positions and eras of two tables, which may be the same.
+/// How long a short-lived bank gets transfers. Many of these open an account, which a listing of keys may miss.
+const ROUND_MS: u64 = 500;
+
+/// A set of accounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Bank(pub(crate) [(usize, usize); 2]);
+pub(crate) struct Bank {
+    /// The positions and eras of two tables, which may be the same.
+    pub(crate) tables: [(usize, usize); 2],
+    /// 0 for the bank that lasts as long as the eras.
+    pub(crate) round: usize,
+}
 
 impl Bank {
-    fn key(self, account: usize) -> String {
-        let [(first, first_era), (second, second_era)] = self.0;
-        format!("bank.{first}.{first_era}.{second}.{second_era}.{account}")
+    fn prefix(self) -> String {
+        let [(first, first_era), (second, second_era)] = self.tables;
+        format!("bank.{first}.{first_era}.{second}.{second_era}.{}.", self.round)
     }
 
-    /// The bank and the number of the account that has this key.
-    pub(crate) fn account(key: &[u8]) -> Option<(Self, usize)> {
+    fn has_one_table(self) -> bool {
+        self.tables[0] == self.tables[1]
+    }
+
+    /// Two tables use the same keys, so that they can be joined.
+    fn key(self, account: usize) -> String {
+        format!("{}{}", self.prefix(), if self.has_one_table() { account } else { account / 2 })
+    }
+
+    /// The bank and the number of the account that has this key in the table at this position.
+    pub(crate) fn account(table: usize, key: &[u8]) -> Option<(Self, usize)> {
         let mut numbers = str::from_utf8(key).ok()?.strip_prefix("bank.")?.split('.').flat_map(str::parse);
-        let mut table = || numbers.next().zip(numbers.next());
-        Some((Self([table()?, table()?]), numbers.next()?))
+        let mut pair = || numbers.next().zip(numbers.next());
+        let (tables, (round, number)) = ([pair()?, pair()?], pair()?);
+        let bank = Self { tables, round };
+        let side = usize::from(table == tables[1].0);
+        Some((bank, if bank.has_one_table() { number } else { 2 * number + side }))
+    }
+
+    /// The number of this bank's account that has this key in its first or second table.
+    fn account_on(self, side: usize, key: &[u8]) -> Option<usize> {
+        let (bank, account) = Self::account(self.tables[side].0, key)?;
+        (bank == self && account % 2 == side).then_some(account)
     }
 }
 
@@ -43,17 +71,37 @@ impl Bank {
 type Postings = Vec<(usize, i64)>;
 
 impl TableClient {
-    /// Makes a transfer or an audit in the bank of this table and the next that suits.
+    /// Makes a transfer or an audit in a bank of this table.
     pub(super) async fn use_bank(&mut self, is_transfer: bool) -> Result<(), Failure> {
+        let is_alone = self.random.chance(20);
+        let round = if self.random.chance(40) { 1 + timeline::now().ms / ROUND_MS } else { 0 };
+        let Some(bank) = self.bank(is_alone, round as usize) else { return Ok(()) };
+        let result = match self.listing(bank).filter(|_| !is_transfer) {
+            Some(listing) => self.audit_listing(bank, listing).await,
+            None => self.bank_transaction(bank, is_transfer).await,
+        };
+        result.map_err(Failure::on_several_tables)
+    }
+
+    /// The bank of this table alone, or of this table and the next that suits.
+    fn bank(&self, is_alone: bool, round: usize) -> Option<Bank> {
         let (tables, node) = (&self.cluster.tables, self.client.node);
         let is_replicated = |index: &usize| {
             let table = &tables[*index];
             table.home().is_none() && !table.is_eventual() && table.is_served_by(node)
         };
-        let other = (self.table + 1..tables.len()).chain(0..=self.table).find(is_replicated);
-        let Some(other) = other.filter(|_| is_replicated(&self.table)) else { return Ok(()) };
-        let bank = Bank([self.table, other].map(|index| (index, tables[index].era())));
-        let has_records = bank.0.iter().all(|(index, _)| tables[*index].database().is_none());
+        let first = self.table + usize::from(!is_alone);
+        let other = (first..tables.len()).chain(0..=self.table).find(is_replicated)?;
+        let tables = [self.table, other].map(|index| (index, tables[index].era()));
+        is_replicated(&self.table).then_some(Bank { tables, round })
+    }
+
+    fn tables_of(&self, bank: Bank) -> [&crate::tables::Table; 2] {
+        bank.tables.map(|(index, _)| &self.cluster.tables[index])
+    }
+
+    async fn bank_transaction(&mut self, bank: Bank, is_transfer: bool) -> Result<(), Failure> {
+        let has_records = self.tables_of(bank).iter().all(|table| table.database().is_none());
         let amount = self.cluster.history.new_value().cast_signed();
         let mut transfer =
             vec![(self.random.index(ACCOUNTS), amount), (self.random.index(ACCOUNTS), -amount)];
@@ -70,40 +118,40 @@ impl TableClient {
             let transfer = Transfer { bank, amounts, start, end: timeline::now(), outcome };
             self.cluster.history.transfers.borrow_mut().push(transfer);
         }
-        // The error may concern the other table.
-        result.map_err(|cause| if cause.code == "NOTABLE" { Failure::new("ERR", cause) } else { cause })
+        result
     }
 
-    /// Audits this table's bank, after the transfers have stopped.
+    /// Audits this table's lasting banks, after the transfers have stopped.
     pub(super) async fn audit_bank(&mut self) {
         if self.cluster.scenario.workloads.contains(&super::Workload::Bank) {
-            drop(self.use_bank(false).await);
+            for bank in [false, true].map(|is_alone| self.bank(is_alone, 0)).into_iter().flatten() {
+                drop(self.bank_transaction(bank, false).await);
+            }
         }
     }
 
     async fn bank_commands(&mut self, bank: Bank, transfer: Postings) -> Result<(), Failure> {
-        let table = |account: usize| &self.cluster.tables[bank.0[account % 2].0];
-        let add = |&(account, amount): &(usize, i64)| match table(account).database() {
-            Some(number) => {
-                vec![format!("SELECT {number}"), format!("INCRBY {} {amount}", bank.key(account))]
-            }
-            None => vec![format!("T.COUNTER {} {} n {amount}", table(account).name, bank.key(account))],
-        };
-        let read = |account| match table(account).database() {
-            Some(number) => vec![format!("SELECT {number}"), format!("GET {}", bank.key(account))],
-            None => vec![format!("T.READ {} {}", table(account).name, bank.key(account))],
-        };
-        let reads = (0..ACCOUNTS).filter(|_| transfer.is_empty()).flat_map(read);
-        let reselect = self.table().database().map(|number| format!("SELECT {number}"));
-        let commands: Vec<_> = transfer.iter().flat_map(add).chain(reads).chain(reselect).collect();
-        let (start, replies) = (timeline::now(), self.client.transaction(&commands).await?);
         if transfer.is_empty() {
-            let mut rows =
-                commands.iter().zip(&replies).filter(|(command, _)| !command.starts_with("SELECT"));
-            let balance = |_| rows.next().and_then(|(_, reply)| balance_in(reply)).unwrap_or(0);
-            self.record_audit(bank, "MULTI", start, std::array::from_fn(balance));
+            let (start, balances) = (timeline::now(), self.read_balances(bank).await?);
+            self.record_audit(bank, "MULTI", start, balances);
+            return Ok(());
         }
-        Ok(())
+        let add = |&(account, amount): &(usize, i64)| {
+            let (table, key) = (self.tables_of(bank)[account % 2], bank.key(account));
+            match table.database() {
+                Some(number) => vec![format!("SELECT {number}"), format!("INCRBY {key} {amount}")],
+                None => vec![format!("T.COUNTER {} {key} n {amount}", table.name)],
+            }
+        };
+        let commands = Vec::from_iter(transfer.iter().flat_map(add).chain(self.reselect()));
+        self.client.transaction(&commands).await.map(drop)
+    }
+
+    /// Reads all accounts between `MULTI` and `EXEC`.
+    pub(crate) async fn read_balances(&mut self, bank: Bank) -> Result<Balances, Failure> {
+        let rows = Vec::from_iter((0..ACCOUNTS).map(|at| (bank.tables[at % 2].0, bank.key(at))));
+        let replies = self.read_together(&rows).await?;
+        Ok(std::array::from_fn(|account| balance_in(&replies[account]).unwrap_or(0)))
     }
 
     /// Runs a closure. An audit must be consistent even in an attempt that is discarded, but may be outdated.
@@ -112,7 +160,7 @@ impl TableClient {
             read_only: transfer.is_empty() && self.random.chance(50),
             ..TransactionOptions::default()
         };
-        let (other, searches) = (self.cluster.tables[bank.0[1].0].name.clone(), self.random.chance(20));
+        let (other, searches) = (self.tables_of(bank)[1].name.clone(), self.random.chance(20));
         let (start, attempts) = (timeline::now(), Arc::new(Mutex::new(Vec::new())));
         let seen = attempts.clone();
         let result = self.with_handle(move |catalog, first| async move {
@@ -174,7 +222,7 @@ async fn balances(
         }
         for record in found.iter().map(Object::record) {
             if let Some(TermRef::Binary(key)) = record.get(0)
-                && let Some((_, account)) = Bank::account(key).filter(|of| of.0 == bank && of.1 % 2 == side)
+                && let Some(account) = bank.account_on(side, key)
             {
                 balances[account] += record.get(1).and_then(TermRef::as_int).unwrap_or(0);
             }

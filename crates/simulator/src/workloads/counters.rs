@@ -3,7 +3,7 @@
 use mnemon_resp::protocol::Reply;
 
 use super::TableClient;
-use super::rows::{KEYS, number_in};
+use super::rows::{KEYS, number_in, read_command};
 use crate::client::Failure;
 use crate::history::Action;
 
@@ -71,7 +71,7 @@ impl TableClient {
             } else if is_write {
                 self.increment_command(&call.key)
             } else {
-                self.read_command(&call.key)
+                read_command(self.table(), &call.key)
             });
             calls.push((call, if is_write { Action::Increment } else { Action::Count }));
         }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{Pending, TableClient};
 use crate::client::{Failure, text};
 use crate::history::Action;
+use crate::tables::Table;
 use crate::timeline;
 
 /// The attributes of every table of records.
@@ -41,36 +42,60 @@ fn padding(key: &str, bytes: usize) -> String {
     (0..bytes).map(|_| char::from(b'g' + random.below(20) as u8)).collect()
 }
 
+/// Writes a number, or a row of about `bytes`. A table's database must be selected.
+pub(super) fn write_command(table: &Table, key: &str, value: u64, bytes: usize) -> String {
+    let padding = padding(key, bytes);
+    match table.database() {
+        Some(_) if bytes > 0 => format!("SET {key} {padding}"),
+        Some(_) => format!("SET {key} {value}"),
+        None => {
+            let record = json!({"id": key, "n": value, "padding": padding, "ticket": key});
+            format!("T.WRITE {} {record}", table.name)
+        }
+    }
+}
+
+/// Reads a row. A table's database must be selected.
+pub(super) fn read_command(table: &Table, key: &str) -> String {
+    match table.database() {
+        Some(_) => format!("GET {key}"),
+        None => format!("T.READ {} {key}", table.name),
+    }
+}
+
+/// Selects a table's database, if it is one.
+fn select(table: &Table) -> Option<String> {
+    table.database().map(|number| format!("SELECT {number}"))
+}
+
 impl TableClient {
     async fn set(&mut self, key: &str, value: u64, bytes: usize, ttl_ms: Option<u64>) -> Result<(), Failure> {
-        let (table, padding) = (self.table(), padding(key, bytes));
-        let (command, option) = match table.database() {
-            Some(_) if bytes > 0 => (format!("SET {key} {padding}"), "PX"),
-            Some(_) => (format!("SET {key} {value}"), "PX"),
-            None => (
-                format!(
-                    "T.WRITE {} {}",
-                    table.name,
-                    json!({"id": key, "n": value, "padding": padding, "ticket": key})
-                ),
-                "TTL",
-            ),
-        };
+        let option = if self.table().database().is_some() { "PX" } else { "TTL" };
         let ttl = ttl_ms.map(|ms| format!(" {option} {ms}")).unwrap_or_default();
+        let command = write_command(self.table(), key, value, bytes);
         self.client.call(&(command + &ttl)).await.map(drop)
     }
 
     /// Reads the number under a key. A row without a number reads as 0.
     pub(crate) async fn get(&mut self, key: &str) -> Result<Option<u64>, Failure> {
-        let command = self.read_command(key);
+        let command = read_command(self.table(), key);
         self.client.call(&command).await.map(|reply| number_in(&reply))
     }
 
-    pub(super) fn read_command(&self, key: &str) -> String {
-        match self.table().database() {
-            Some(_) => format!("GET {key}"),
-            None => format!("T.READ {} {key}", self.table().name),
-        }
+    /// Returns to this client's database after commands on others.
+    pub(super) fn reselect(&self) -> Option<String> {
+        select(self.table())
+    }
+
+    /// Reads rows in one transaction. Each is given by the position of its table and its key.
+    pub(super) async fn read_together(&mut self, rows: &[(usize, String)]) -> Result<Vec<Reply>, Failure> {
+        let read = |(table, key): &(usize, String)| {
+            let table = &self.cluster.tables[*table];
+            select(table).into_iter().chain([read_command(table, key)])
+        };
+        let commands = Vec::from_iter(rows.iter().flat_map(read).chain(self.reselect()));
+        let replies = commands.iter().zip(self.client.transaction(&commands).await?);
+        Ok(replies.filter(|(command, _)| !command.starts_with("SELECT")).map(|(_, reply)| reply).collect())
     }
 
     /// Writes a row of about this size under a new key, and returns the key.

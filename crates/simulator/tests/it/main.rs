@@ -3,6 +3,7 @@
 // The binary relies on how Linux resolves the C library's symbols.
 #![cfg(target_os = "linux")]
 
+mod audits;
 mod catch_up;
 mod conformance;
 mod departures;

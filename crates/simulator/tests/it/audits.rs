@@ -1,0 +1,60 @@
+//! Requests that look like one step are one, and take effect in order.
+
+use mnemon_simulator::scenario::{Copies, Placement, PlannedOperation, Storage, TableSpec};
+use mnemon_simulator::{Mode, NodeOperation, Operation, Scenario, Workload};
+
+use crate::scripts::assert_passes;
+
+/// A busy workload on partitioned tables, with an operation after two seconds.
+fn assert_reaches(situation: &str, workload: Workload, tables: &[&str], operation: NodeOperation) {
+    let placement = Placement {
+        copies: Copies::Count(2),
+        storage: Storage::Disc,
+        partitions: Some(3),
+        is_eventual: false,
+    };
+    let table = |name: &&str| TableSpec { name: (*name).to_owned(), placement: placement.clone() };
+    let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+    scenario.settings.think_ms = 10;
+    scenario.tables = tables.iter().map(table).collect();
+    scenario.workloads = vec![workload];
+    scenario.operations =
+        vec![PlannedOperation { at_ms: 2_000, via: 0, operation: Operation::Nodes(operation) }];
+    let report = assert_passes(&scenario, Mode::Workloads);
+    assert!(report.situations.contains(situation), "only {:?} were reached", report.situations);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn a_script_that_lists_keys_sees_whole_transfers() {
+    assert_reaches("audit by Script", Workload::Bank, &["db1", "db2"], NodeOperation::Backup);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn a_join_sees_whole_transfers() {
+    assert_reaches("audit by Join", Workload::Bank, &["t1", "t2"], NodeOperation::Backup);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn an_export_has_whole_transfers() {
+    assert_reaches("audit by Export", Workload::Bank, &["db1", "t2"], NodeOperation::Backup);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn a_restore_under_writers_keeps_whole_transfers() {
+    assert_reaches("audit after a restore", Workload::Bank, &["db1", "t2"], NodeOperation::RestoreAll);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn the_writes_of_a_pipeline_take_effect_in_order() {
+    assert_reaches("Pipelines succeeds", Workload::Pipelines, &["db1", "t2"], NodeOperation::Backup);
+}
+
+#[test]
+fn blocked_clients_are_served_in_order_on_every_placement() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::BlockedClients);
+}
