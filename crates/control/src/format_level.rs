@@ -14,6 +14,7 @@ impl FormatLevel {
     pub const OLDEST: Self = Self(18);
     /// Adds the default placement that a cluster stores, reports of damaged replicas, events without values, large
     /// rows in pieces, searches within an attempt, and the checks that a write or a snapshot fits on a node.
+    /// Schemas store the history of their definitions.
     pub const SAFE_DEFAULTS: Self = Self(19);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(19);

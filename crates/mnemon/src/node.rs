@@ -193,8 +193,8 @@ impl Node {
     ///
     /// If the table exists, its kind and attributes are checked against the definition, matching fields to
     /// attributes by name. A new field of `T` is added to every record with its default (`#[serde(default)]`,
-    /// or `None` for an `Option`). Missing indexes are built, and a time to live in the definition is
-    /// applied. For other settings, see [`TableBuilder::on_difference`].
+    /// or `None` for an `Option`). Missing indexes are built. The time to live and the settings that make
+    /// records safer are applied, unless an operator has changed them; see [`TableBuilder::on_difference`].
     ///
     /// `T` may lack fields that a newer version of the program has added, so old and new versions can run together.
     /// For other changes of the type, use a [`migration`](TableBuilder::migration).
@@ -349,7 +349,7 @@ impl Node {
     /// Sets or removes the time to live of a table's future writes. Existing records keep their expiry. `ttl` is rounded
     /// up to whole milliseconds.
     ///
-    /// Opening the table with a definition that has a time to live sets that one again.
+    /// This counts as an operator's change, which [no definition overrides](crate::OnDifference).
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::Protected`]; [`Error::BadSchema`] for zero.

@@ -15,6 +15,7 @@ mod opening;
 mod query;
 mod reads;
 mod rebuild;
+mod reconciling;
 mod reencoding;
 mod subscription;
 mod unreadable;

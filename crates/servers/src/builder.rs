@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon::{Consistency, Durability, Kind, Node, Placement, TableBuilder};
+use mnemon::{Consistency, Durability, Kind, Node, Placement, Schema, TableBuilder, Term};
 
 use crate::replies::CALL_LIFETIME;
 use crate::service::{Service, Settings, Tables};
@@ -33,8 +33,10 @@ impl<S: Server> Builder<S> {
         }
     }
 
-    /// The nodes that store new tables. Default: the cluster's default placement. If that is local, all nodes of a
-    /// cluster that has up to three, and three nodes of a larger one.
+    /// The nodes that store the tables. Default for new ones: the cluster's default placement. If that is local, all
+    /// nodes of a cluster that has up to three, and three nodes of a larger one. Existing tables gain copies as
+    /// [`TableBuilder::on_difference`] describes. In a cluster, local tables are refused unless they are requested with
+    /// [`Placement::Local`], because every node would run its own server for a key.
     pub fn copies(mut self, placement: Placement) -> Self {
         self.copies = Some(placement);
         self
@@ -103,6 +105,7 @@ impl<S: Server> Builder<S> {
             return refuse(cause);
         }
         let (node, name) = (&self.node, &self.name);
+        let is_placed = self.copies.is_some();
         let placement = match self.copies {
             Some(placement) => Some(placement),
             None if node.table_names().contains(name) => None,
@@ -113,7 +116,24 @@ impl<S: Server> Builder<S> {
         if schema.consistency() == Consistency::Eventual || schema.kind() == Kind::Bag {
             return refuse("their table must be a strong set or ordered set");
         }
-        let tables = open_tables(node, name, schema.placement()).await?;
+        let is_in_cluster = !node.cluster().is_standalone();
+        if is_in_cluster && is_local(&schema) && !schema.is_declared_local() {
+            return refuse(
+                "their tables are local, so every node would run its own server for a key; replicate them with \
+                 `.copies(Placement::All)`, or keep that with `.copies(Placement::Local)`",
+            );
+        }
+        let tables = open_tables(node, name, schema.placement(), is_placed).await?;
+        let others = [
+            tables.inbox.schema(),
+            tables.outbox.schema(),
+            tables.replies.schema(),
+            tables.dead_letters.schema(),
+        ];
+        if let Some(other) = others.iter().find(|other| is_local(other) != is_local(&schema)) {
+            let other = other.name();
+            return refuse(&format!("only one of the tables {name:?} and {other:?} is local; replicate it"));
+        }
         Ok(Servers { table, service: Arc::new(Service::new(self.node, self.name, self.settings, tables)) })
     }
 
@@ -140,6 +160,10 @@ fn invalid_setting(settings: &Settings) -> Option<&'static str> {
     }
 }
 
+fn is_local(schema: &Schema) -> bool {
+    *schema.placement() == Placement::Local
+}
+
 fn default_placement(node: &Node, configured: &Placement) -> Placement {
     if *configured != Placement::Local || node.cluster().is_standalone() {
         configured.clone()
@@ -164,16 +188,28 @@ fn placed<T>(node: &Node, table: TableBuilder<T>, placement: Option<Placement>) 
 }
 
 /// Opens the tables that accompany the states. New ones are placed with the states, so that one log entry commits to all.
-async fn open_tables(node: &Node, name: &str, placement: &Placement) -> Result<Tables, mnemon::Error> {
+/// So are local ones, and all of them if the program has stated the placement.
+async fn open_tables(
+    node: &Node,
+    name: &str,
+    placement: &Placement,
+    is_placed: bool,
+) -> Result<Tables, mnemon::Error> {
     let existing = node.table_names();
     let [inbox, outbox, replies, dead_letters] =
         ["inbox", "outbox", "replies", "dead_letters"].map(|suffix| format!("{name}_{suffix}"));
-    let if_new = |name: &String| (!existing.contains(name)).then(|| placement.clone());
+    let is_left_behind = |name: &str| {
+        *placement != Placement::Local
+            && node.table::<Vec<Term>>(name).is_ok_and(|table| is_local(&table.schema()))
+    };
+    let place = |name: &String| {
+        (is_placed || !existing.contains(name) || is_left_behind(name)).then(|| placement.clone())
+    };
     Ok(Tables {
-        inbox: placed(node, node.define(&inbox), if_new(&inbox)).kind(Kind::OrderedSet).await?,
-        outbox: placed(node, node.define(&outbox), if_new(&outbox)).await?,
-        replies: placed(node, node.define(&replies), if_new(&replies)).await?,
-        dead_letters: placed(node, node.define(&dead_letters), if_new(&dead_letters)).await?,
+        inbox: placed(node, node.define(&inbox), place(&inbox)).kind(Kind::OrderedSet).await?,
+        outbox: placed(node, node.define(&outbox), place(&outbox)).await?,
+        replies: placed(node, node.define(&replies), place(&replies)).await?,
+        dead_letters: placed(node, node.define(&dead_letters), place(&dead_letters)).await?,
     })
 }
 

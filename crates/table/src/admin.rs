@@ -13,6 +13,7 @@ mod migration;
 mod repair;
 
 pub use allocator::{GroupAllocator, GroupPlace};
+pub use alter::definitions::Definitions;
 pub use alter::record_change::RecordChange;
 pub use alter::settings::{Bound, Mark};
 pub use alter::storage::StorageController;

@@ -21,7 +21,7 @@ use mnemon_store::{Clock, ClockStatus, LocalReplica, Recovered, Replica, Store, 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::admin::{Admin, DefaultCopies};
+use crate::admin::{Admin, DefaultCopies, Definitions};
 use crate::backup_handler::BackupHandlerCell;
 use crate::boxed::Boxed;
 use crate::diagnostics::Diagnostics;
@@ -263,6 +263,12 @@ impl Catalog {
     #[must_use]
     pub fn default_copies(&self) -> DefaultCopies<'_> {
         DefaultCopies::new(&self.admin)
+    }
+
+    /// Changes tables on behalf of the definitions in a program.
+    #[must_use]
+    pub fn definitions(&self) -> Definitions<'_> {
+        Definitions::new(&self.admin)
     }
 
     /// Whether this node supports the given storage.

@@ -40,7 +40,7 @@ mod traversal;
 mod type_faults;
 
 pub use admin::{
-    Admin, Bound, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DefaultCopies,
+    Admin, Bound, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DefaultCopies, Definitions,
     GroupAllocator, GroupPlace, LayoutChange, LocalKeys, Mark, MissingTable, Pages, RecordChange,
     RestoreInto, RowPart, RowReplacement, StorageController, TableChange, TableSnapshot,
 };

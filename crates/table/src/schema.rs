@@ -10,6 +10,7 @@ mod choice;
 mod collations;
 mod defaults;
 mod definition;
+mod history;
 mod indexes;
 mod placement;
 mod record_type;
@@ -19,6 +20,7 @@ mod settings;
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;
 pub use choice::{AccessMode, Consistency, Storage, durability_text, parse_durability};
+pub use history::{DefinitionHistory, SettingValue};
 pub use indexes::IndexSpec;
 pub use mnemon_store::Kind;
 pub use placement::Placement;
@@ -26,6 +28,7 @@ pub use record_type::{FieldType, RecordType};
 pub use reshape::{Column, Reshape};
 
 pub(crate) use check::shortened;
+pub(crate) use history::Configuration;
 
 use mnemon_store::{Durability, TableOptions};
 use mnemon_term::{Collation, RecordRef, TermRef, key};

@@ -127,16 +127,18 @@ impl<T> TableBuilder<T> {
     }
 
     /// Selects how [`open_or_create`](crate::Node::open_or_create) handles a [`Setting`] in which the existing table
-    /// differs from this definition. Settings that the definition omits are not compared. Default: a warning.
+    /// differs from this definition. Omitted settings other than the bounds and the time to live are not compared.
+    /// Default: [`OnDifference::Strengthen`].
     pub fn on_difference(mut self, handling: OnDifference) -> Self {
         self.options.on_difference = handling;
         self
     }
 
-    /// Removes the time to live and the unique indexes of an existing table, unless this definition has them. Without
-    /// this, they are only listed in [`Table::differences`]. Records keep the expiry that they have until their next write.
+    /// Removes the bounds, the time to live and the unique indexes that an existing table has from earlier definitions,
+    /// unless this one has them. Without this, a new definition that omits a bound or the time to live fails to open, and
+    /// a unique index is listed in [`Table::differences`]. Records keep the expiry that they have until their next write.
     ///
-    /// A program that still declares them adds them again when it starts, so use this once no such program remains.
+    /// A program that still declares a unique index adds it again when it starts.
     pub fn remove_undeclared(mut self) -> Self {
         self.options.removes_undeclared = true;
         self
@@ -405,7 +407,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                         opened => return opened,
                     }
                 } else {
-                    match create(&catalog, schema.clone()).await {
+                    match create(&catalog, &schema, &options).await {
                         // Another caller, here or on another node, has created the table or is still creating it.
                         Err(Error::TableExists(_) | Error::Transforming(_))
                             if opens && !schema.has_reserved_name() => {}

@@ -1,14 +1,14 @@
 //! The differences between a program's definition of a table and the existing table.
 
 use std::fmt;
-use std::sync::Arc;
 
-use mnemon_table::schema::{Consistency, Placement, Schema, durability_text};
-use mnemon_table::{Bound, Catalog, LayoutChange, TableError as Error};
+use mnemon_store::Durability;
+use mnemon_table::schema::{Consistency, Placement, Schema, SettingValue, durability_text};
 
-use crate::audit::audited;
+/// The settings that delete records. A definition that omits one asks for no limit.
+pub(super) const LIMITS: [Setting; 3] = [Setting::MaxEntries, Setting::MaxBytes, Setting::Ttl];
 
-/// A table setting that [`Node::open_or_create`](crate::Node::open_or_create) does not change by default.
+/// A setting in which a table can differ from its definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Setting {
@@ -30,12 +30,12 @@ pub enum Setting {
     MaxBytes,
     /// Whether the table is read-only.
     Access,
-    /// The table has a time to live, but the definition has none. [`OnDifference`] does not apply; see
-    /// [`remove_undeclared`](crate::TableBuilder::remove_undeclared).
+    /// The time to live.
     Ttl,
-    /// The table has a unique index that the definition lacks. It is handled like `Ttl`.
+    /// The table has a unique index that the definition lacks. [`OnDifference`] does not apply; see
+    /// [`remove_undeclared`](crate::TableBuilder::remove_undeclared).
     Unique,
-    /// The key or an index is not sorted as its Rust type is. [`OnDifference`] does not apply; see
+    /// The key or an index is not sorted as its Rust type is. See
     /// [`Table::rebuild`](crate::Table::rebuild).
     Order,
 }
@@ -50,19 +50,29 @@ pub struct Difference {
     pub defined: String,
     /// The table's value, for display.
     pub actual: String,
+    /// Whether the table's value was set by anything but a definition. No definition changes such a value.
+    pub is_set_by_operator: bool,
 }
 
-/// The handling of a [`Difference`] when a table is opened.
+/// The handling of a [`Difference`] when a table is opened. A setting that the table keeps is logged, and listed in
+/// [`Table::differences`](crate::Table::differences).
+///
+/// No choice changes a setting that an operator has changed. Unless the choice is `Warn`, a new definition fails with
+/// [`Error::BadSchema`](crate::Error::BadSchema) if it omits a bound or time to live that the table has from an earlier
+/// one; see [`remove_undeclared`](crate::TableBuilder::remove_undeclared).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnDifference {
-    /// Keeps the table's setting, logs a warning, and lists it in [`Table::differences`](crate::Table::differences).
-    #[default]
+    /// Keeps the table's settings other than a declared time to live, and does not rebuild its key.
     Warn,
     /// Changes the table. Opening fails if it cannot be changed.
     Apply,
-    /// Fails with [`Error::BadSchema`] before anything is changed.
+    /// Fails with [`Error::BadSchema`](crate::Error::BadSchema) before anything is changed.
     Refuse,
+    /// Applies the settings that make records safer: a disk, a stricter durability, more copies and higher bounds.
+    /// Opening fails if that is not possible. The table keeps its other settings.
+    #[default]
+    Strengthen,
 }
 
 impl fmt::Display for Difference {
@@ -82,9 +92,8 @@ impl fmt::Display for Difference {
             Setting::Order => "the sort order",
         };
         let advice = match self.setting {
-            Setting::Ttl | Setting::Unique => {
-                "; to remove that, open it with `TableBuilder::remove_undeclared`"
-            }
+            _ if self.is_set_by_operator => ", which an operator has set",
+            Setting::Unique => "; to remove that, open it with `TableBuilder::remove_undeclared`",
             Setting::Order => "; searches may scan the table until you call `Table::rebuild`",
             _ => "",
         };
@@ -93,12 +102,29 @@ impl fmt::Display for Difference {
 }
 
 impl Setting {
+    pub(super) fn of(value: &SettingValue) -> Self {
+        match value {
+            SettingValue::Storage(_) | SettingValue::Durability(_) => Self::Storage,
+            SettingValue::Copies(..) => Self::Copies,
+            SettingValue::Partitions(_) => Self::Partitions,
+            SettingValue::Access(_) => Self::Access,
+            SettingValue::Ttl(_) => Self::Ttl,
+            SettingValue::MaxEntries(_) => Self::MaxEntries,
+            SettingValue::MaxBytes(_) => Self::MaxBytes,
+        }
+    }
+
     pub(super) fn compare(self, definition: &Schema, table: &Schema) -> Option<Difference> {
         // Only a local table has a choice of durability.
         let is_local = *table.placement() == Placement::Local;
         let (defined, actual) =
             (self.value(definition, table, is_local), self.value(table, definition, is_local));
-        (defined != actual).then_some(Difference { setting: self, defined, actual })
+        (defined != actual).then_some(Difference {
+            setting: self,
+            defined,
+            actual,
+            is_set_by_operator: false,
+        })
     }
 
     /// The part of the setting's value in `schema` that can be compared with `other`, in a canonical form.
@@ -138,80 +164,57 @@ impl Setting {
         }
     }
 
-    fn is_changeable(self, table: &Schema) -> bool {
+    pub(super) fn is_changeable(self, table: &Schema) -> bool {
         match self {
-            Self::Attributes
-            | Self::Consistency
-            | Self::LoadOrder
-            | Self::Ttl
-            | Self::Unique
-            | Self::Order => false,
+            Self::Attributes | Self::Consistency | Self::LoadOrder | Self::Unique | Self::Order => false,
             Self::Storage | Self::Copies | Self::Partitions => table.consistency() == Consistency::Strong,
-            Self::MaxEntries | Self::MaxBytes | Self::Access => true,
+            Self::MaxEntries | Self::MaxBytes | Self::Ttl | Self::Access => true,
         }
     }
-}
 
-impl OnDifference {
-    /// Fails if the table must not be opened with these differences.
-    pub(super) fn check(self, table: &Schema, differences: &[Difference]) -> Result<(), Error> {
-        let advice = match self {
-            Self::Warn => return Ok(()),
-            Self::Apply => "this cannot be changed in place, so create a new table",
-            Self::Refuse => "change the definition, or open the table with `OnDifference::Apply`",
-        };
-        let refused =
-            differences.iter().filter(|of| self == Self::Refuse || !of.setting.is_changeable(table));
-        let refused = Vec::from_iter(refused.map(ToString::to_string)).join("; ");
-        if refused.is_empty() {
-            return Ok(());
+    /// The value of one of the [`LIMITS`].
+    pub(super) fn limit(self, schema: &Schema) -> Option<u64> {
+        match self {
+            Self::MaxEntries => schema.max_entries(),
+            Self::MaxBytes => schema.max_bytes(),
+            Self::Ttl => schema.ttl_ms(),
+            _ => None,
         }
-        Err(Error::BadSchema(format!("cannot open table {:?}: {refused}; {advice}", table.name())))
     }
-}
 
-/// Gives a table the values of its definition for the changeable settings among `differences`.
-pub(super) async fn apply(
-    catalog: &Arc<Catalog>,
-    (definition, table): (&Schema, &Schema),
-    differences: &[Difference],
-) -> Result<(), Error> {
-    let (name, differs) = (table.name(), |setting| differences.iter().any(|of| of.setting == setting));
-    let source = |setting| if differs(setting) { definition } else { table };
-    if differs(Setting::Copies) || differs(Setting::Partitions) {
-        let placement = source(Setting::Copies).placement().clone();
-        let change = LayoutChange {
-            partitions: source(Setting::Partitions)
-                .partitions()
-                .filter(|_| matches!(placement, Placement::Count(_))),
-            placement: Some(placement),
-            storage: Some(source(Setting::Storage).storage()),
-            ..LayoutChange::default()
-        };
-        audited(catalog, "place_table", name, catalog.admin().change_layout(name, change)).await?;
-    } else if differs(Setting::Storage) {
-        audited(
-            catalog,
-            "change_table_storage",
-            name,
-            catalog.admin().change_table_storage(name, definition.storage(), definition.durability()),
-        )
-        .await?;
+    /// Whether the definition's value protects records better than the table's.
+    pub(super) fn is_safer(self, definition: &Schema, table: &Schema) -> bool {
+        let is_local = *table.placement() == Placement::Local;
+        self.safety(definition, is_local) > self.safety(table, is_local)
     }
-    if differs(Setting::MaxEntries) || differs(Setting::MaxBytes) {
-        let entries = differs(Setting::MaxEntries).then(|| Bound::Entries(definition.max_entries()));
-        let bytes = differs(Setting::MaxBytes).then(|| Bound::Bytes(definition.max_bytes()));
-        let bounds = Vec::from_iter(entries.into_iter().chain(bytes));
-        audited(catalog, "set_bounds", name, catalog.admin().change_table_bounds(name, &bounds)).await?;
+
+    /// Ranks the values of this setting.
+    fn safety(self, schema: &Schema, is_local: bool) -> u64 {
+        match self {
+            Self::Consistency => u64::from(schema.consistency() == Consistency::Strong),
+            Self::Storage if !schema.storage().is_on_disc() => 0,
+            Self::Storage => match schema.durability() {
+                Durability::None if is_local => 1,
+                Durability::Interval(ms) if is_local => u64::MAX - 1 - u64::from(ms),
+                _ => u64::MAX,
+            },
+            Self::Copies => match schema.placement() {
+                Placement::Local => 0,
+                Placement::Count(copies) => u64::from(*copies),
+                Placement::Nodes(names) => names.len() as u64,
+                // The replicas in RAM do not vote.
+                Placement::Mixed(replicas) => {
+                    replicas.iter().filter(|(_, of)| of.is_on_disc()).count() as u64
+                }
+                _ => u64::MAX,
+            },
+            Self::MaxEntries | Self::MaxBytes | Self::Ttl => self.limit(schema).unwrap_or(u64::MAX),
+            Self::Attributes
+            | Self::LoadOrder
+            | Self::Partitions
+            | Self::Access
+            | Self::Unique
+            | Self::Order => 0,
+        }
     }
-    if differs(Setting::Access) {
-        audited(
-            catalog,
-            "set_access",
-            name,
-            catalog.admin().change_table_access_mode(name, definition.access()),
-        )
-        .await?;
-    }
-    Ok(())
 }

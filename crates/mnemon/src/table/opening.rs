@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_table::schema::{IndexSpec, Kind, Placement, Schema};
+use mnemon_table::schema::{DefinitionHistory, IndexSpec, Kind, Placement, Schema};
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use super::differences::{self, OnDifference, Setting};
+use super::differences::{Difference, LIMITS, OnDifference, Setting};
 use super::migrations::{self, Migration};
 use super::new_fields::add_fields;
+use super::reconciling::{Plan, first_schema, reconcile};
 use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::FieldInfo;
@@ -29,7 +30,14 @@ pub(super) struct OpenOptions {
     pub(super) migrations: Vec<Migration>,
 }
 
-/// Opens the table named by `definition`, and updates its fields, indexes and time to live to match.
+impl OpenOptions {
+    /// The settings that are compared with those of an existing table.
+    pub(super) fn compared(&self) -> impl Iterator<Item = Setting> {
+        self.explicit.iter().copied().filter(|setting| !LIMITS.contains(setting)).chain(LIMITS)
+    }
+}
+
+/// Opens the table named by `definition`, and updates its fields, indexes and settings to match.
 ///
 /// # Errors
 /// `BadSchema` for an incompatible difference, and any error from applying a change.
@@ -54,11 +62,11 @@ where
         return Err(Error::BadSchema(cause));
     }
     let mut schema = Schema::clone(&table.schema());
+    // The history knows a definition in the form that the program has given it.
+    let stated = definition;
     let definition =
         &with_declared_collations(definition, &Layout::new::<T>(definition, fields.clone())?, &schema);
-    let mut differences =
-        Vec::from_iter(options.explicit.iter().filter_map(|of| of.compare(definition, &schema)));
-    options.on_difference.check(&schema, &differences)?;
+    Plan::checked(catalog, stated, options, &schema).await?;
     if !options.migrations.is_empty() || !schema.migrations().is_empty() && !fields.is_empty() {
         schema = migrations::apply(catalog, definition, &options.migrations).await?;
     }
@@ -72,7 +80,7 @@ where
         Ok(_) => DecodeSample::anywhere::<T>(&table).await.unwrap_or_default().check(name)?,
     }
     if options.removes_undeclared {
-        schema = remove_undeclared(catalog, definition, schema).await?;
+        schema = remove_unique_indexes(catalog, definition, schema).await?;
     }
     add_indexes(catalog, definition, &schema).await?;
     if definition.is_declared_local()
@@ -81,33 +89,21 @@ where
     {
         catalog.admin().place_table(name, Placement::Local).await?;
     }
-    if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
-        audited(catalog, "set_ttl", name, catalog.admin().change_table_ttl(name, Some(ttl))).await?;
+    let Plan { is_earlier, mut differences, .. } = reconcile(catalog, stated, options).await?;
+    if options.on_difference != OnDifference::Warn {
+        let table = Table::<T>::of(catalog, catalog.open(name).await?, fields.clone())?;
+        table.rebuild_ambiguous_key(is_earlier).await?;
     }
-    if options.on_difference == OnDifference::Apply {
-        differences::apply(catalog, (definition, &schema), &std::mem::take(&mut differences)).await?;
-    }
-    let table = catalog.get(name)?;
+    let table = catalog.open(name).await?;
     table.refresh_info().await;
     let opened = Table::of(catalog, table, fields.clone())?;
     if opened.schema().migrations() != schema.migrations() {
         return Err(Error::Transforming(name.to_owned()));
     }
+    differences.extend(unique_difference(definition, &schema));
+    differences.extend(opened.stale_order()?);
     for difference in &differences {
-        tracing::warn!(table = name, %difference, "a setting was not applied; see `TableBuilder::on_difference`");
-    }
-    let is_left = |setting: &Setting| match setting {
-        Setting::Ttl => definition.ttl_ms().is_none(),
-        _ => !undeclared_unique_indexes(definition, &schema).is_empty(),
-    };
-    let left = [Setting::Ttl, Setting::Unique]
-        .into_iter()
-        .filter(|setting| !options.removes_undeclared && is_left(setting));
-    for difference in
-        left.filter_map(|setting| setting.compare(definition, &schema)).chain(opened.stale_order()?)
-    {
         tracing::warn!(table = name, %difference, "the table differs from its definition");
-        differences.push(difference);
     }
     if let attributes @ [_, ..] = unknown_attributes::<T>(&schema).as_slice() {
         tracing::warn!(
@@ -140,13 +136,23 @@ fn undeclared_unique_indexes(definition: &Schema, table: &Schema) -> Vec<IndexSp
         .collect()
 }
 
-/// Removes the unique indexes and the time to live that the definition lacks. Returns the schema without those indexes.
-async fn remove_undeclared(
+fn unique_difference(definition: &Schema, table: &Schema) -> Option<Difference> {
+    let (history, undeclared) = (DefinitionHistory::of(table), undeclared_unique_indexes(definition, table));
+    let difference = Setting::Unique.compare(definition, table).filter(|_| !undeclared.is_empty())?;
+    let is_set_by_operator = !undeclared.iter().any(|index| history.has_unique_index(&index.name));
+    Some(Difference { is_set_by_operator, ..difference })
+}
+
+/// Removes the unique indexes that only earlier definitions have declared. Returns the schema without them.
+async fn remove_unique_indexes(
     catalog: &Catalog,
     definition: &Schema,
     mut table: Schema,
 ) -> Result<Schema, Error> {
-    for index in undeclared_unique_indexes(definition, &table) {
+    let (history, mut indexes) =
+        (DefinitionHistory::of(&table), undeclared_unique_indexes(definition, &table));
+    indexes.retain(|index| history.has_unique_index(&index.name));
+    for index in indexes {
         match audited(
             catalog,
             "drop_index",
@@ -158,10 +164,6 @@ async fn remove_undeclared(
             Ok(()) | Err(Error::NoIndex { .. }) => table = table.alter().unindex(&index.name).build()?,
             Err(error) => return Err(error),
         }
-    }
-    if definition.ttl_ms().is_none() && table.ttl_ms().is_some() {
-        audited(catalog, "set_ttl", table.name(), catalog.admin().change_table_ttl(table.name(), None))
-            .await?;
     }
     Ok(table)
 }
@@ -211,8 +213,12 @@ pub(super) fn with_collations_of(definition: &Schema, schema: &Schema, first: us
 ///
 /// # Errors
 /// Same as `Admin::create_anywhere`.
-pub(super) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
-    let name = schema.name().to_owned();
+pub(super) async fn create(
+    catalog: &Catalog,
+    definition: &Schema,
+    options: &OpenOptions,
+) -> Result<Arc<mnemon_table::Table>, Error> {
+    let (name, schema) = (definition.name().to_owned(), first_schema(catalog, definition, options).await);
     match audited(catalog, "create", &name, catalog.admin().create_anywhere(schema)).await? {
         Some(table) => Ok(table),
         None => catalog.open(&name).await,

@@ -14,7 +14,8 @@ use crate::layout::Layout;
 impl<T> Table<T> {
     /// Sorts the table's key and indexes in the order of their Rust types, if they are not. That is so if an older version
     /// of Mnemon has created the table, or if the order of a type has changed. Searches then give the right results by
-    /// scanning, and [`differences`](Self::differences) lists [`Setting::Order`].
+    /// scanning, and [`differences`](Self::differences) lists [`Setting::Order`]. Opening the table with a definition
+    /// already rebuilds a key that could hold one value twice.
     ///
     /// Rebuilding the key copies the table as a migration does, and may move records to other partitions.
     ///
@@ -34,6 +35,27 @@ impl<T> Table<T> {
         audited(&catalog, "rebuild", &name, catalog.admin().change_collations(&name, &stale)).await
     }
 
+    /// Rebuilds the key if the table would store equal values, such as 1.5 and 1.50, as two records. An `is_earlier`
+    /// definition leaves the collation of a later one, because the two would copy the table at every start.
+    pub(super) async fn rebuild_ambiguous_key(&self, is_earlier: bool) -> Result<(), Error> {
+        let (catalog, name, schema) = (self.catalog()?, self.name(), self.schema());
+        let is_ambiguous = |place, wanted: &Collation| place == 0 && wanted.has_synonyms();
+        let stale =
+            stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, is_ambiguous);
+        if stale.is_empty() || is_earlier && schema.collation(0).has_synonyms() {
+            return Ok(());
+        }
+        match audited(&catalog, "rebuild", &name, catalog.admin().change_collations(&name, &stale)).await {
+            Err(cause @ (Error::BadRecord { .. } | Error::Unsupported { .. })) => {
+                Err(Error::BadSchema(format!(
+                    "cannot open table {name:?}: it can store equal keys as different records, and rebuilding it has \
+                 failed: {cause}; to correct its records, open it with `OnDifference::Warn`"
+                )))
+            }
+            rebuilt => rebuilt,
+        }
+    }
+
     /// Reports the attributes whose searches scan until the table is rebuilt.
     pub(super) fn stale_order(&self) -> Result<Option<Difference>, Error> {
         let schema = self.schema();
@@ -45,7 +67,12 @@ impl<T> Table<T> {
         let stale = stale_collations(&*self.codec.current_layout(&self.table, &schema)?, &schema, matters);
         let names = Vec::from_iter(stale.into_iter().map(|(name, _)| name)).join(", ");
         let (defined, actual) = (format!("of Rust for {names}"), "an outdated order".to_owned());
-        Ok((!names.is_empty()).then_some(Difference { setting: Setting::Order, defined, actual }))
+        Ok((!names.is_empty()).then_some(Difference {
+            setting: Setting::Order,
+            defined,
+            actual,
+            is_set_by_operator: false,
+        }))
     }
 
     /// Whether a write needs [`check_unique_values`].

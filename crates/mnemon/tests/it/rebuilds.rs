@@ -37,7 +37,7 @@ async fn a_rebuild_keeps_concurrent_writes_and_never_merges_records() {
     let mut rebuilt = Vec::new();
     for placement in STRONG.into_iter().chain(["local", "disc_only"]) {
         create_as_released(&cluster[1], offers(&cluster[1], placement)).await;
-        let table = offers(&cluster[1], placement).on_difference(OnDifference::Refuse).await.unwrap();
+        let table = offers(&cluster[1], placement).on_difference(OnDifference::Warn).await.unwrap();
         assert!(table.differences()[0].to_string().contains("`Table::rebuild`"));
         let (twin, mut model) =
             (Offer { price: Decimal::new(90, 1), ..offer(9) }, BTreeSet::from_iter(5..15));
@@ -103,11 +103,39 @@ async fn indexes_are_rebuilt_on_every_placement_and_serve_nodes_without_the_type
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn opening_rebuilds_a_key_that_has_two_forms_or_says_why_it_cannot() {
+    let cluster = TestCluster::start(2).await.unwrap();
+    let (short, long) = (Decimal::new(15, 1), Decimal::new(150, 2));
+    for placement in ["local", "remote", "partitioned", "eventual"] {
+        let prices = || define::<(Decimal, u8)>(&cluster[1], placement);
+        create_as_released(&cluster[1], prices()).await;
+        let old = prices().on_difference(OnDifference::Warn).await.unwrap();
+        old.write(&(short, 1)).await.unwrap();
+        old.write(&(long, 2)).await.unwrap();
+        let refused = prices().await.unwrap_err().to_string();
+        let cause =
+            if placement == "eventual" { "cannot be rebuilt" } else { "equals the key of another record" };
+        assert!(refused.contains(cause) && refused.contains("OnDifference::Warn"), "{placement}: {refused}");
+        if placement != "eventual" {
+            assert_eq!(old.delete(&long).await, Ok(true));
+            let table = prices().await.unwrap();
+            assert_eq!(
+                (table.read(&long).await, table.differences()),
+                (Ok(Some((short, 1))), &[][..]),
+                "{placement}"
+            );
+        }
+    }
+    cluster.shutdown().await;
+}
+
 #[tokio::test]
 async fn a_backup_of_the_last_release_is_restored_into_a_rebuilt_table() {
     let node = Node::builder().data(crate::directory("rebuilt-backup")).start().await.unwrap();
     create_as_released(&node, offers(&node, "local")).await;
-    let (table, all) = (offers(&node, "local").await.unwrap(), [9, 10].map(offer));
+    let table = offers(&node, "local").on_difference(OnDifference::Warn).await.unwrap();
+    let all = [9, 10].map(offer);
     for offer in &all {
         table.write(offer).await.unwrap();
     }

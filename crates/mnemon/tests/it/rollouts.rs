@@ -97,13 +97,14 @@ async fn a_ttl_or_unique_index_that_is_no_longer_declared_is_removed_only_on_req
     let node = crate::node().await;
     let define = || node.define::<Old>("orders");
     define().unique("state").ttl(Duration::from_secs(3_600)).await.unwrap();
-    for handling in [OnDifference::Apply, OnDifference::Refuse, OnDifference::Warn] {
-        let orders = define().on_difference(handling).await.unwrap();
-        assert_eq!(
-            Vec::from_iter(orders.differences().iter().map(|of| of.setting)),
-            [Setting::Ttl, Setting::Unique]
-        );
+    for handling in [OnDifference::Apply, OnDifference::Refuse, OnDifference::Strengthen] {
+        assert!(matches!(define().on_difference(handling).await, Err(Error::BadSchema(_))));
     }
+    let kept = define().on_difference(OnDifference::Warn).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(kept.differences().iter().map(|of| of.setting)),
+        [Setting::Ttl, Setting::Unique]
+    );
     let orders = define().remove_undeclared().await.unwrap();
     (0..2).for_each(|id| orders.dirty_write(&old(id)).unwrap());
     assert_eq!(

@@ -5,8 +5,8 @@ mod ledger;
 
 use std::sync::Arc;
 
-use mnemon::{ManualClock, Node, Term};
-use mnemon_servers::Servers;
+use mnemon::{ManualClock, Node, Placement, Term};
+use mnemon_servers::{Error, Servers};
 use parking_lot::Mutex;
 
 use self::ledger::{Ledger, Message, SECRET, SERVERS, WRITTEN_MS};
@@ -21,6 +21,11 @@ async fn waiting_messages_timers_effects_and_dead_letters_are_handled_once() {
         let clock = Arc::new(ManualClock::at(WRITTEN_MS));
         let node = Node::builder().name("n1").data(data).secret(SECRET).clock(clock.clone());
         let node = node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap();
+        if name == "local" {
+            // That version has not recorded that the tables were local on request.
+            assert!(matches!(Servers::<Ledger>::open(&node, name).await, Err(Error::NotStarted { .. })));
+            Servers::<Ledger>::builder(&node, name).copies(Placement::Local).open().await.unwrap();
+        }
         let ledgers = Servers::<Ledger>::open(&node, name).await.unwrap();
         let rows = async |suffix: &str| {
             node.table::<Vec<Term>>(&format!("{name}_{suffix}")).unwrap().count().await.unwrap()
@@ -45,4 +50,20 @@ async fn waiting_messages_timers_effects_and_dead_letters_are_handled_once() {
         assert_eq!(numbers().await, [1, 2, 3, 4, 5]);
         node.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn local_servers_are_replicated_with_all_their_tables() {
+    let data = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "released-and-replicated");
+    mnemon_testkit::unpack_fixture("tests/fixtures/160b4ca2/data".as_ref(), &data);
+    let node =
+        Node::builder().name("n1").data(data).secret(SECRET).clock(Arc::new(ManualClock::at(WRITTEN_MS)));
+    let node = node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap();
+    Servers::<Ledger>::builder(&node, "local").copies(Placement::All).open().await.unwrap();
+    let table = |suffix: &str| node.table::<Vec<Term>>(&format!("local{suffix}")).unwrap();
+    for suffix in ["", "_inbox", "_outbox", "_replies", "_dead_letters"] {
+        assert_eq!(table(suffix).schema().placement(), &Placement::All, "local{suffix}");
+    }
+    assert_eq!(table("_inbox").count().await, Ok(3));
+    node.shutdown().await;
 }

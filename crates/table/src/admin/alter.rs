@@ -2,6 +2,7 @@
 
 pub(super) mod collations;
 mod database_mark;
+pub(super) mod definitions;
 pub(super) mod dispatch;
 pub(super) mod goal;
 pub(super) mod indexes;

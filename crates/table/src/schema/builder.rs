@@ -52,6 +52,7 @@ impl SchemaBuilder {
             lock_epoch: None,
             is_protected: false,
             is_declared_local: false,
+            definition_history: None,
             lacks_placement: false,
             record_type: RecordTypeCell::default(),
         };
@@ -256,7 +257,8 @@ impl SchemaBuilder {
     }
 
     /// Removes the partitioning.
-    pub(crate) fn unpartitioned(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn unpartitioned(mut self) -> Self {
         self.definition.partitions = 0;
         self
     }

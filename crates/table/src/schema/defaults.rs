@@ -57,7 +57,8 @@ impl Schema {
     }
 
     /// Returns the successor of `old` that has this schema's attributes and settings. `added` holds the defaults of
-    /// the attributes that `old` lacks. The load order, annotation, lock epoch and protection are copied from `old`.
+    /// the attributes that `old` lacks. The load order, annotation, lock epoch, protection and history are
+    /// copied from `old`.
     ///
     /// # Errors
     /// `BadRecord` if a default does not have its attribute's type.
@@ -69,9 +70,16 @@ impl Schema {
         let defaults = if defaults.is_empty() { Vec::new() } else { Record::new(&defaults)?.into_bytes() };
         let (load_order, annotation, lock_epoch) =
             (old.load_order(), old.0.annotation.clone(), old.lock_epoch());
-        let is_protected = old.is_protected();
-        let wanted =
-            Self(Definition { defaults, load_order, annotation, lock_epoch, is_protected, ..self.0.clone() });
+        let (is_protected, definition_history) = (old.is_protected(), old.0.definition_history.clone());
+        let wanted = Self(Definition {
+            defaults,
+            load_order,
+            annotation,
+            lock_epoch,
+            is_protected,
+            definition_history,
+            ..self.0.clone()
+        });
         old.with_attributes_of(&wanted).with_settings(wanted.settings(), old.version() + 1)
     }
 

@@ -5,7 +5,7 @@ use mnemon_term::{Collation, MAX_ARITY};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::record_type::RecordTypeCell;
-use crate::schema::{AccessMode, Attribute, Consistency, Placement, Schema, Storage};
+use crate::schema::{AccessMode, Attribute, Consistency, DefinitionHistory, Placement, Schema, Storage};
 use crate::{TableError, partition_number};
 
 /// Longest name of a table or attribute, in bytes.
@@ -70,6 +70,8 @@ pub(crate) struct Definition {
     /// Whether the table is local on request, and not merely by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_declared_local: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) definition_history: Option<Box<DefinitionHistory>>,
     /// Whether the placement stands in for a default that the node did not know yet. No table has such a schema.
     #[serde(skip)]
     pub(crate) lacks_placement: bool,

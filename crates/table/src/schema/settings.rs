@@ -4,10 +4,11 @@ use mnemon_store::IndexId;
 use mnemon_term::Collation;
 
 use super::definition::Definition;
-use super::{AccessMode, Schema};
+use super::{AccessMode, DefinitionHistory, Schema};
 use crate::TableError;
 
-/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation, lock epoch and protection.
+/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation, lock epoch, protection
+/// and history of definitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
@@ -20,6 +21,7 @@ pub(crate) struct Settings {
     annotation: Option<String>,
     lock_epoch: Option<u64>,
     is_protected: bool,
+    definition_history: Option<Box<DefinitionHistory>>,
 }
 
 impl Schema {
@@ -39,6 +41,7 @@ impl Schema {
             annotation,
             lock_epoch,
             is_protected,
+            definition_history: self.0.definition_history.clone(),
         }
     }
 
@@ -62,6 +65,7 @@ impl Schema {
             annotation,
             lock_epoch,
             is_protected,
+            definition_history,
         } = settings;
         Self::try_from(Definition {
             indexes,
@@ -74,6 +78,7 @@ impl Schema {
             annotation,
             lock_epoch,
             is_protected,
+            definition_history,
             version,
             ..self.0.clone()
         })

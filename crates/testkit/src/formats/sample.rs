@@ -17,9 +17,9 @@ type Names = &'static [&'static str];
 /// The path of the sample that has only first variants.
 const ROOT: &str = ".";
 
-/// Optional fields at the end of structs that were pinned without them. Like a variant, they appear only in the samples
-/// whose path names one of them.
-const ADDED_FIELDS: Names = &["collations", "comparisons"];
+/// Each starts a run of optional fields at the end of a struct that was pinned without them. Like a variant, a run appears
+/// only in the samples whose path names one of its fields, or one of a later run.
+const ADDED_FIELDS: Names = &["collations", "comparisons", "definition_history"];
 
 /// The variants that samples have used, and paths to the others.
 pub(super) struct Coverage {
@@ -240,10 +240,12 @@ impl VariantAccess<'static> for Sampler<'_> {
     }
 
     fn struct_variant<V: Visitor<'static>>(self, fields: Names, visitor: V) -> Result<V::Value, Error> {
-        let (old, added) =
-            fields.split_at(fields.iter().take_while(|name| !ADDED_FIELDS.contains(name)).count());
-        let has_added = !added.is_empty() && self.find(added).is_some();
-        visitor.visit_seq(self.children(if has_added { fields } else { old }))
+        let end_of_run = |from: usize| {
+            from + fields[from..].iter().take_while(|name| !ADDED_FIELDS.contains(name)).count()
+        };
+        let named = self.find(&fields[end_of_run(0)..]).map(|member| member.name());
+        let from = fields.iter().position(|name| Some(*name) == named).map_or(0, |at| at + 1);
+        visitor.visit_seq(self.children(&fields[..end_of_run(from)]))
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds as _};
 
 use chrono::{DateTime, FixedOffset, Utc};
-use mnemon::{KeyRange, Kind, Node, Record, Term};
+use mnemon::{KeyRange, Kind, Node, OnDifference, Record, Term};
 use mnemon_testkit::{Random, Seed};
 use rust_decimal::Decimal;
 use serde::de::DeserializeOwned;
@@ -76,7 +76,7 @@ async fn check<K>(
     let local = || node.open_or_create::<(K, u64)>(name).kind(Kind::OrderedSet);
     let define = || if is_partitioned { partitioned(local()) } else { local() };
     create_as_released(node, define()).await;
-    let (table, mut model) = (define().await.unwrap(), BTreeMap::new());
+    let (table, mut model) = (define().on_difference(OnDifference::Warn).await.unwrap(), BTreeMap::new());
     for is_rebuilt in [false, true] {
         for value in 0..30 {
             let written = key(&mut random);
@@ -126,7 +126,8 @@ async fn a_walk_visits_each_form_of_a_key_in_a_table_that_is_not_rebuilt() {
     let node = crate::node().await;
     let define = || node.open_or_create::<(Decimal, u8)>("prices").kind(Kind::OrderedSet);
     create_as_released(&node, define()).await;
-    let (table, prices) = (define().await.unwrap(), ["9", "9.5", "9.50", "9.500", "10"]);
+    let table = define().on_difference(OnDifference::Warn).await.unwrap();
+    let prices = ["9", "9.5", "9.50", "9.500", "10"];
     for price in prices {
         table.write(&(price.parse().unwrap(), 0)).await.unwrap();
     }

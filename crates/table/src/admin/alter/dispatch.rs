@@ -7,6 +7,7 @@ use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::directory::{check_whole, database_number};
 use crate::error::TableError;
+use crate::protection;
 use crate::router::remote::{Alteration, Reply, Request};
 use crate::schema::{IndexSpec, Reshape, Schema};
 
@@ -88,6 +89,14 @@ impl Admin {
             }
             Alteration::Protection(is_on) => {
                 self.change_setting(name, |schema| schema.protected(*is_on)).await?
+            }
+            Alteration::Configuration { old, new } => {
+                let change = |schema: &Schema| {
+                    (schema.configuration() == **old).then_some(()).ok_or(TableError::Conflict)?;
+                    let next = schema.configured(new)?;
+                    protection::check_settings(schema, &next).map(|()| next)
+                };
+                self.change_settings(name, &Arc::default(), &change).await?;
             }
             Alteration::Collations(collations) => self.collate_in_place(name, collations).await?,
             Alteration::Placed(placement) => self.record_placement(name, placement).await?,

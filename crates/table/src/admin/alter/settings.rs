@@ -50,7 +50,7 @@ fn with_bounds(schema: SchemaBuilder, bounds: &[Bound]) -> SchemaBuilder {
 }
 
 /// Makes a change here, or on a node that has a replica.
-fn alter<'f>(admin: &'f Admin, name: &'f str, alteration: Alteration) -> Boxed<'f, ()> {
+pub(super) fn alter<'f>(admin: &'f Admin, name: &'f str, alteration: Alteration) -> Boxed<'f, ()> {
     let own = alteration.clone();
     let here = Box::pin(async move { admin.alter_here(name, &own).await.map(drop) });
     Box::pin(admin.alter_anywhere(name, alteration, here))

@@ -29,6 +29,10 @@ pub struct LayoutChange {
     /// Whether the table starts empty in its new layout. The change is skipped unless all its replicas are lost.
     #[serde(default)]
     pub resets_lost: bool,
+    /// The schema from which the change was derived. If the table has another layout once its earlier jobs have ended,
+    /// the change fails with `Transforming`. A job does not store this, because it may have changed the layout itself.
+    #[serde(skip)]
+    pub only_from: Option<Box<Schema>>,
 }
 
 /// A table with its current and its next schema.
@@ -62,6 +66,10 @@ impl LayoutChange {
     fn apply(&self, before: &Schema, version: u64, members: &[String]) -> Result<Option<Schema>, TableError> {
         let name = before.name().to_owned();
         let refused = |cause| Err(TableError::Unsupported { table: before.name().to_owned(), cause });
+        let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage());
+        if self.only_from.as_deref().is_some_and(|source| layout(source) != layout(before)) {
+            return Err(TableError::Transforming(name));
+        }
         let (is_local, is_database) =
             (*before.placement() == Placement::Local, database_number(&name).is_some());
         let (placement, partitions) = match (&self.placement, before.placement().named_nodes()) {

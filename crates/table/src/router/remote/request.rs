@@ -11,7 +11,7 @@ use crate::object::Object;
 use crate::query::{Pattern, Query};
 use crate::router::Address;
 use crate::router::remote_events::EventImage;
-use crate::schema::{AccessMode, Column, Placement};
+use crate::schema::{AccessMode, Column, Configuration, Placement};
 use crate::search_limit;
 use crate::table_version::TableInfo;
 use crate::transaction::TransactionStep;
@@ -171,6 +171,11 @@ pub(crate) enum Alteration {
         new: Option<u64>,
     },
     Protection(bool),
+    /// From format level 19: a definition's change, which applies only to the configuration `old`.
+    Configuration {
+        old: Box<Configuration>,
+        new: Box<Configuration>,
+    },
 }
 
 impl Request {
