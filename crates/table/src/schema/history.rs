@@ -139,10 +139,8 @@ impl DefinitionHistory {
 
     fn set(&mut self, value: SettingValue) {
         self.pending.retain(|pending| *pending != value);
-        match self.values.iter_mut().find(|old| discriminant(*old) == discriminant(&value)) {
-            Some(old) => *old = value,
-            None => self.values.push(value),
-        }
+        self.values.retain(|old| discriminant(old) != discriminant(&value));
+        self.values.push(value);
     }
 }
 

@@ -60,7 +60,7 @@ impl Admin {
             partitions: schema.partitions(),
             storage: Some(schema.storage()),
             is_eventual: schema.is_eventual(),
-            resets_lost: false,
+            ..LayoutChange::default()
         };
         Box::pin(async move {
             // A local database can go only to nodes that include this one. From there it can move anywhere.
