@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mnemon_table::schema::{Consistency, DefinitionHistory, Placement, Schema, SettingValue};
+use mnemon_table::schema::{DefinitionHistory, Placement, Schema, SettingValue};
 use mnemon_table::{Catalog, LayoutChange, TableError as Error};
 
 use super::differences::{Difference, LIMITS, OnDifference, Setting};

@@ -71,7 +71,7 @@ async fn each_difference_is_reported_refused_or_applied() {
 
 #[tokio::test]
 async fn every_placement_works_on_a_development_node() {
-    let node = mnemon::Node::builder().start_for_development().await.unwrap();
+    let node = Node::builder().start_for_development().await.unwrap();
     for placement in STRONG.into_iter().chain(EVENTUAL) {
         let open = || {
             define::<(u8, u8)>(&node, placement).disc(Durability::Commit).on_difference(OnDifference::Refuse)
