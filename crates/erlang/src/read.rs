@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
 use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -11,9 +10,6 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::answer::{self, ErrorReply};
 use crate::page::Page;
 use crate::search::{Equality, Search};
-
-/// The lookups of a `read_many` that share a round trip to other nodes.
-const CONCURRENT_LOOKUPS: usize = 128;
 
 /// A read of one table.
 #[derive(Clone, Debug)]
@@ -110,12 +106,12 @@ fn dirty_lookup(table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
 }
 
 async fn lookup_all(table: &Table, keys: &[Term], is_dirty: bool) -> Result<Vec<Object>, TableError> {
-    let lookup = async |key| if is_dirty { dirty_lookup(table, key) } else { table.lookup(key).await };
-    let mut objects = Vec::new();
-    for keys in keys.chunks(CONCURRENT_LOOKUPS) {
-        objects.extend(try_join_all(Vec::from_iter(keys.iter().map(lookup))).await?.into_iter().flatten());
-    }
-    Ok(objects)
+    let found = if is_dirty {
+        keys.iter().map(|key| dirty_lookup(table, key)).collect()
+    } else {
+        table.lookup_many(keys).await
+    };
+    Ok(found?.into_iter().flatten().collect())
 }
 
 pub(crate) async fn lookup_all_in(

@@ -159,13 +159,15 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
         Ok(Page { records: found.into_iter().take(size).map(|(_, value)| value).collect(), next })
     }
 
-    /// Counts the records by reading them. A query that has to scan counts a snapshot of each partition in turn.
+    /// Counts the records of one instant by reading them.
     pub async fn count(&self) -> Result<u64, Error> {
         let mut unsorted = self.clone();
         if self.options.after.is_none() {
             unsorted.options.order.clear();
         }
-        if unsorted.explain()?.access == Access::Scan {
+        // Outside a transaction, each page of a sorted stream has its own snapshot.
+        let has_one_state = self.options.within.is_some() || !unsorted.is_sorted();
+        if has_one_state && unsorted.explain()?.access == Access::Scan {
             return unsorted.stream().try_fold(0, |count, _| ready(Ok(count + 1))).await;
         }
         Ok(self.read(unsorted.to_query()?, self.options.limit, |_, _| ()).await?.len() as u64)

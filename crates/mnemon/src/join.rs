@@ -52,7 +52,7 @@ use crate::{Error, Field, Filter, Table, Transaction, spans};
 /// A field's record type selects its table, and the compiler infers the position `I`. If several tables have that type,
 /// use [`Field::of`] and `filter::<_, At<N>>`.
 ///
-/// Outside a transaction, a join reads committed records, but not all at the same instant. See `docs/reference/joins.md`.
+/// A join sees one state of all its local and strong tables, also outside a transaction. See `docs/reference/joins.md`.
 #[derive(Debug)]
 #[must_use]
 pub struct Join<T, O> {

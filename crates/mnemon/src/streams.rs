@@ -26,7 +26,7 @@ pub(crate) fn flatten(pages: impl Stream<Item = Result<Vec<Object>, Error>> + Se
     pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().boxed()
 }
 
-/// The matching records of a snapshot of each partition in turn.
+/// The matching records of one state of the table.
 pub(crate) fn scan(table: Arc<Table>, query: Query) -> Objects {
     let next = |mut scan: RecordScan| async {
         budget::consume().await;

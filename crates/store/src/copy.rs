@@ -362,6 +362,13 @@ impl TableReplica {
         self.sums().rows
     }
 
+    /// Like [`len`](Self::len), but never counts a part of a commit, because it locks all shards together. O(shards).
+    #[must_use]
+    pub fn exact_len(&self) -> usize {
+        let shards = Vec::from_iter(self.shards.iter().map(|shard| shard.read()));
+        shards.iter().map(|shard| shard.len()).sum()
+    }
+
     /// Whether there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {

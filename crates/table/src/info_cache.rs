@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::error::TableError;
+use crate::local::LocalTable;
 use crate::router::remote::Request;
 use crate::table::Table;
 use crate::table_version::{TableInfo, TableVersion};
@@ -26,6 +27,8 @@ pub(crate) struct InfoCache {
     requests: u64,
     /// The statistics, with the number of the request that returned them.
     latest: Option<(u64, TableInfo)>,
+    /// The value of `requests` after this node's latest write. Only later requests are certain to count that write.
+    written_at: Option<u64>,
     watch: Weak<InfoWatch>,
     task: Option<JoinHandle<()>>,
 }
@@ -34,6 +37,10 @@ impl InfoCache {
     fn begin_request(&mut self) -> u64 {
         self.requests += 1;
         self.requests
+    }
+
+    fn may_lack_write(&self) -> bool {
+        self.written_at.is_some_and(|at| self.latest.as_ref().is_none_or(|(request, _)| *request <= at))
     }
 
     fn store(&mut self, request: u64, info: TableInfo) {
@@ -119,6 +126,22 @@ impl TableVersion {
             .map_or(TableInfo::EMPTY, |(_, info)| info.clone())
     }
 
+    /// The size in [`recent_info`](Self::recent_info), but at least 1 until that includes the records that this node has
+    /// written.
+    #[must_use]
+    pub fn recent_size(&self) -> usize {
+        // This comes first, because a refresh may finish in between.
+        let may_lag = self.is_remote() || self.is_locked_by_writer(None);
+        let has_write = may_lag && !self.is_dropped() && self.info_cache.lock().may_lack_write();
+        self.here().map_or_else(|| self.recent_info().size, LocalTable::size).max(usize::from(has_write))
+    }
+
+    /// Records that this node has written a record that the cached statistics may lack.
+    pub(crate) fn record_write(&self) {
+        let mut cache = self.info_cache.lock();
+        cache.written_at = Some(cache.requests);
+    }
+
     /// Like [`info_anywhere`](Self::info_anywhere), but a local replica first catches up, as for a read. Also
     /// updates the cached statistics.
     ///
@@ -156,5 +179,17 @@ mod tests {
         cache.store(later, with_size(2));
         cache.store(earlier, with_size(1));
         assert_eq!(cache.latest, Some((later, with_size(2))));
+    }
+
+    #[test]
+    fn only_a_request_that_began_after_a_write_includes_it() {
+        let mut cache = InfoCache::default();
+        let earlier = cache.begin_request();
+        cache.written_at = Some(earlier);
+        cache.store(earlier, TableInfo::EMPTY);
+        assert!(cache.may_lack_write());
+        let later = cache.begin_request();
+        cache.store(later, TableInfo::EMPTY);
+        assert!(!cache.may_lack_write());
     }
 }

@@ -4,7 +4,8 @@
 //! table in batches (`reader`), and passes each batch through one `stage` per further table. Rows that need grouping
 //! or sorting are then collected (`groups`, `sorter`).
 //!
-//! A join runs on the calling node and uses only queries and scans, so it needs no requests of its own.
+//! A join runs on the calling node and uses only queries and scans. Outside a transaction, they read the snapshots of
+//! `pinned.rs`.
 
 mod batch;
 mod buckets;

@@ -19,6 +19,7 @@ mod key_queue;
 mod local;
 mod object;
 mod operations;
+mod pinned;
 mod prepared;
 mod protection;
 pub mod query;

@@ -7,9 +7,11 @@
 mod expiry;
 pub(crate) mod writes;
 
+use futures_util::future::try_join_all;
 use mnemon_store::{Kind, Snapshot};
 use mnemon_term::{RecordRef, Term};
 
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::local::reading::{self, KeyRange, Step};
@@ -20,23 +22,52 @@ use crate::record_scan::RecordScan;
 use crate::router::remote::{Read, Request};
 use crate::selection;
 use crate::table_version::{TableInfo, TableVersion};
+use crate::transaction::cross_group::PlannedReads;
 
 /// The time limit of a multi-row read, in milliseconds.
 pub(crate) const READ_DEADLINE_MS: u64 = 60_000;
+/// The lookups in an eventual table that share a round trip to other nodes.
+const CONCURRENT_LOOKUPS: usize = 256;
 
 impl TableVersion {
     /// Counts the rows (keys, in a bag) on whichever nodes store them. O(shards), with one request per
-    /// partition.
+    /// partition. Unlike [`exact_count`](Self::exact_count), it counts each partition at its own point in time.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn count_rows(&self) -> Result<u64, TableError> {
         if let Some(rows) = self.settled_rows(None).await?
-            && let Some(size) = unless_moved(self, rows.check_exists().and_then(|()| rows.try_size()))
+            && let Some(size) = unless_moved(self, rows.settled_size().await)
         {
             return Ok(size? as u64);
         }
         self.ask(Request::Size).await?.size()
+    }
+
+    /// Counts the rows (keys, in a bag) that a local or strong table has at one instant.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoQuorum`; `Aborted` if the partitions keep moving.
+    pub async fn exact_count(&self) -> Result<u64, TableError> {
+        let is_split = |table: &Self| table.partitions().is_some() && table.is_transactional();
+        if !is_split(self) {
+            let count = self.count_rows().await?;
+            // The table may have been partitioned in the meantime.
+            if !is_split(&self.current()) {
+                return Ok(count);
+            }
+        }
+        let handle = self.owner();
+        let counting = self.read_simultaneously(move || {
+            let table = handle.current();
+            let homes = table.homes(&table.destinations())?;
+            Ok(PlannedReads {
+                homes,
+                is_atomic: false,
+                run: Box::pin(async move { table.count_rows().await }),
+            })
+        });
+        counting.await
     }
 
     /// Like `LocalTable::info`, for the whole table on whichever nodes store it. Sends one request per
@@ -78,6 +109,39 @@ impl TableVersion {
             return found;
         }
         self.ask(Request::Read(Read::Lookup(key.clone()))).await?.objects()
+    }
+
+    /// The records under each key, in the order of the keys. They are those of one instant, unless the table is eventual.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoQuorum`, `SnapshotExpired`; `Aborted` if the table keeps moving.
+    pub fn lookup_many<'f>(&'f self, keys: &'f [Term]) -> Boxed<'f, Vec<Vec<Object>>> {
+        Box::pin(async move {
+            let (mut handle, mut found) = (self.current(), Vec::with_capacity(keys.len()));
+            while keys.len() > 1 && !handle.first_version().is_remote() {
+                if let Some((rows, snapshot)) = pinned_rows(handle.first_version()).await? {
+                    for key in keys {
+                        tokio::task::coop::consume_budget().await;
+                        found.push(reading::lookup(
+                            &mut SnapshotView::new(rows.store(), &snapshot),
+                            rows,
+                            key,
+                        )?);
+                    }
+                    return Ok(found);
+                }
+                handle = handle.newest_handle();
+            }
+            let table = handle.first_version();
+            if keys.len() > 1 && table.is_transactional() {
+                return table.catalog()?.lookup_across_groups(handle.clone(), keys.to_vec()).await;
+            }
+            for keys in keys.chunks(CONCURRENT_LOOKUPS) {
+                let lookups = Vec::from_iter(keys.iter().map(|key| table.lookup(key)));
+                found.extend(try_join_all(lookups).await?);
+            }
+            Ok(found)
+        })
     }
 
     /// Returns the current first, last, next or previous key.

@@ -2,11 +2,14 @@
 //! ends all use it for results that need not fit in memory.
 //!
 //! The replica applies the condition and uses its indexes. A scan holds one page of each partition that it has open.
+//!
+//! Invariant: a scan returns the records of one instant, unless its table is eventual and partitioned.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use mnemon_control::FormatLevel;
 use mnemon_store::{Kind, Row, Snapshot};
 
 use crate::boxed::Boxed;
@@ -14,19 +17,21 @@ use crate::error::TableError;
 use crate::local::LocalRef;
 use crate::local::matching_rows::MatchingRows;
 use crate::object::{Object, first_object, objects};
+use crate::pinned::{Pinned, Sessions, expired};
 use crate::query::Query;
 use crate::router::Destination;
-use crate::router::remote::{Read, Request};
 use crate::router::row_stream::{RowStream, SNAPSHOT_TTL_MS};
 use crate::schema::Schema;
 use crate::table::Table;
+use crate::table_version::TableVersion;
 use crate::transaction::Transaction;
+use crate::transaction::cross_group::PlannedReads;
 use crate::{cancellation, selection};
 
-/// The number of partitions that are opened together.
+/// The number of partitions that are opened together, if that does not affect the state that they show.
 const OPEN_PARTITIONS: usize = 16;
 
-/// A scan that reads a snapshot of each partition in turn.
+/// A scan of one state of a table. It reads the partitions in turn.
 pub struct RecordScan {
     table: Arc<Table>,
     query: Query,
@@ -36,7 +41,7 @@ pub struct RecordScan {
 }
 
 enum Source {
-    Replica(LocalRef<'static>, Snapshot, MatchingRows),
+    Replica(LocalRef<'static>, Arc<Snapshot>, MatchingRows),
     /// The snapshot of a read-only transaction.
     Transaction(Transaction, MatchingRows),
     Streams(Streams),
@@ -46,6 +51,8 @@ enum Source {
 struct Streams {
     /// The query that other nodes can run.
     portable: Query,
+    /// The snapshots to read, unless each stream opens its own.
+    sessions: Option<Sessions>,
     unopened: VecDeque<Destination>,
     /// Each open stream, and the offset of its row versions.
     open: VecDeque<(RowStream, u64)>,
@@ -79,6 +86,28 @@ impl RecordScan {
         Ok(Some(Self { source, ..Self::matching(table.clone(), query.clone()) }))
     }
 
+    /// Like [`matching`](Self::matching), on a pinned state. Returns `None` if its nodes cannot send that in pages.
+    pub(crate) async fn at(
+        pinned: &Pinned,
+        table: &Arc<Table>,
+        query: &Query,
+    ) -> Result<Option<Self>, TableError> {
+        let scan = Self::matching(table.clone(), query.clone());
+        let source = match pinned {
+            Pinned::Replica(handle, snapshot) => {
+                let rows = handle.first_version().local()?;
+                Some(Source::Replica(rows.kept(), snapshot.clone(), MatchingRows::new(rows, query.clone())?))
+            }
+            Pinned::Sessions(_) if !table.router.has_level(FormatLevel::SAFE_DEFAULTS) => return Ok(None),
+            Pinned::Sessions(sessions) => {
+                let streams = Streams { sessions: Some(sessions.clone()), ..Streams::new(table, query)? };
+                Some(Source::Streams(streams.opened(table.clone(), OPEN_PARTITIONS).await?))
+            }
+            Pinned::Latest => None,
+        };
+        Ok(Some(Self { source, ..scan }))
+    }
+
     /// Opens the first snapshots, unless that has happened.
     pub(crate) async fn open(&mut self) -> Result<(), TableError> {
         if self.source.is_none() {
@@ -97,7 +126,7 @@ impl RecordScan {
             // The snapshot is too recent to keep these rows.
             return Err(TableError::Transforming(rows.name()));
         }
-        Ok(Source::Replica(rows.kept(), snapshot, MatchingRows::new(rows, self.query.clone())?))
+        Ok(Source::Replica(rows.kept(), Arc::new(snapshot), MatchingRows::new(rows, self.query.clone())?))
     }
 
     /// The next records, which may be none, or `None` at the end. Do not call this again after an error.
@@ -144,26 +173,46 @@ fn records(rows: Vec<Row>) -> Vec<Object> {
 }
 
 impl Streams {
-    async fn open(table: &Table, query: &Query) -> Result<Self, TableError> {
+    fn new(table: &TableVersion, query: &Query) -> Result<Self, TableError> {
         let portable = selection::portable(table, query)?;
-        let unopened = match table.partitions() {
-            Some(of) => {
-                let search = Arc::new(Request::Read(Read::Select(portable.clone())));
-                table.split(of, &search)?.0.into_iter().map(|(to, _)| to).collect()
-            }
-            None => table.destinations().into(),
-        };
-        let mut streams = Self { portable, unopened, open: VecDeque::new() };
-        streams.open_more(table).await?;
-        Ok(streams)
+        let unopened = table.destinations_of_search(&portable)?.into();
+        Ok(Self { portable, sessions: None, unopened, open: VecDeque::new() })
     }
 
-    async fn open_more(&mut self, table: &Table) -> Result<(), TableError> {
+    /// Opens new snapshots. Those of strong partitions are all opened at one instant.
+    async fn open(table: &Arc<Table>, query: &Query) -> Result<Self, TableError> {
+        let streams = Self::new(table, query)?;
+        if streams.unopened.len() <= 1 || !table.is_transactional() {
+            return streams.opened(table.clone(), OPEN_PARTITIONS).await;
+        }
+        let (handle, query) = (table.clone(), query.clone());
+        let opening = table.read_simultaneously(move || {
+            let mut streams = Self::new(&handle, &query)?;
+            let homes = handle.homes(streams.unopened.make_contiguous())?;
+            Ok(PlannedReads {
+                homes,
+                is_atomic: false,
+                run: Box::pin(streams.opened(handle.clone(), usize::MAX)),
+            })
+        });
+        opening.await
+    }
+
+    async fn opened(mut self, table: Arc<Table>, count: usize) -> Result<Self, TableError> {
+        self.open_more(&table, count).await.map(|()| self)
+    }
+
+    async fn open_more(&mut self, table: &Table, count: usize) -> Result<(), TableError> {
         let mut opening = Vec::new();
-        for to in self.unopened.drain(..self.unopened.len().min(OPEN_PARTITIONS)) {
+        for to in self.unopened.drain(..self.unopened.len().min(count)) {
             let (offset, query) = (table.version_offset(to.epoch()), self.portable.clone());
+            let session = self.sessions.as_ref().map(|sessions| sessions.of(&to)).transpose()?;
             opening.push(async move {
-                RowStream::of_search(table, to, query).await.map(|stream| (stream, offset))
+                let stream = match session {
+                    Some(session) => session.search(table, to, query).await.map_err(expired),
+                    None => RowStream::of_search(table, to, query).await,
+                };
+                stream.map(|stream| (stream, offset))
             });
         }
         self.open = try_join_all(opening).await?.into();
@@ -173,7 +222,7 @@ impl Streams {
     async fn next_page(&mut self, table: &Table) -> Result<Option<Vec<Object>>, TableError> {
         loop {
             if self.open.is_empty() {
-                self.open_more(table).await?;
+                self.open_more(table, OPEN_PARTITIONS).await?;
             }
             let Some((stream, offset)) = self.open.front_mut() else { return Ok(None) };
             if let Some(rows) = stream.next_rows().await? {

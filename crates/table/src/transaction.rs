@@ -18,7 +18,7 @@ mod retry_time;
 mod turn;
 
 pub use attempt::{Attempt, Committing, Effects};
-pub(crate) use closure::TransactionStep;
+pub(crate) use closure::{SnapshotSession, TransactionStep};
 pub use closure::{Transaction, TransactionOptions};
 pub use retry::{Again, Rejection, Retried, Stop, retry};
 pub(crate) use retry_queues::RetryQueues;

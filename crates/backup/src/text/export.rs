@@ -1,7 +1,8 @@
 //! Writes one state of a table as text.
 //!
 //! Invariant: the rows of a strong table are those of one instant. The partitions of such a table are in several
-//! groups, so they are read from a cut. Any other table is read from a snapshot, which needs no other group.
+//! groups, so they are read from a cut. So is a table with a prepared transaction. Any other table is read from a
+//! snapshot, which needs no other group.
 
 use std::io::Write;
 
@@ -87,8 +88,10 @@ impl Export {
             // The table may have been partitioned in the meantime.
             if !needs_cut() {
                 let table = moment.table(catalog, name)?.clone();
-                let schema = Schema::clone(&table.schema);
-                return Ok(Self { schema, source: Source::Snapshot(Box::new(moment), table) });
+                if !moment.is_unsettled(&table) {
+                    let schema = Schema::clone(&table.schema);
+                    return Ok(Self { schema, source: Source::Snapshot(Box::new(moment), table) });
+                }
             }
         }
         let node = catalog.router().member_name().unwrap_or_default();

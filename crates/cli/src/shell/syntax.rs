@@ -22,7 +22,7 @@ const COMMANDS: &[&str] = &[
     "T.INDEXREAD table attribute value",
     "T.INFO table",
     "T.JOIN table [AS name] [WHERE condition] [JOIN table [AS name] ON a.x=b.y,... [WHERE condition] ...] \
-     [SELECT column,...] [ORDER column,...] [LIMIT n] [READ snapshot]",
+     [SELECT column,...] [ORDER column,...] [LIMIT n]",
     "T.MATCH table condition [LIMIT n] [REV]",
     "T.EXPLAIN table condition [LIMIT n] [REV]",
     "T.PLACE table (COPIES all|N|node[:storage],... | CONSISTENCY eventual | \

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use mnemon_table::schema::Schema;
-use mnemon_table::{LocalTable, TableError as Error, TableInfo, TableVersion};
+use mnemon_table::{TableError as Error, TableInfo};
 
 use super::{Difference, Table};
 use crate::budget;
@@ -33,22 +33,23 @@ impl<T> Table<T> {
     /// yet. O(shards).
     ///
     /// For a partitioned or remote table, the result is cached and may omit recent writes, as described for
-    /// [`info`](Self::info). Use [`count`](Self::count) for the exact number.
+    /// [`info`](Self::info). It is at least 1 until it includes the records that this node has written. Use
+    /// [`count`](Self::count) for the exact number.
     #[must_use]
     #[doc(alias = "len")]
     #[doc(alias = "is_empty")]
     pub fn size(&self) -> usize {
-        let table: &TableVersion = self.untyped();
-        table.here().map_or_else(|| table.recent_info().size, LocalTable::size)
+        self.untyped().recent_size()
     }
 
-    /// Like [`size`](Self::size), but never cached. Sends one request per partition.
+    /// Like [`size`](Self::size), but never cached. It counts one state of all partitions of a strong table, and briefly
+    /// locks them if they change meanwhile.
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoQuorum`].
     pub async fn count(&self) -> Result<u64, Error> {
         budget::consume().await;
-        let work = pin!(async move { self.untyped().count_rows().await });
+        let work = pin!(async move { self.untyped().exact_count().await });
         self.traced("count", work).await
     }
 

@@ -1,17 +1,15 @@
-//! Single-key reads, which see every acknowledged write of a strong table.
+//! Reads by key, which see every acknowledged write of a strong table.
 
 use std::pin::pin;
 use std::ptr;
 
-use futures_util::future::try_join_all;
-use mnemon_table::TableError as Error;
+use mnemon_table::{Object, TableError as Error};
+use mnemon_term::Term;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
 use crate::budget;
-
-const CONCURRENT_READS: usize = 256;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Like [`get`](Self::get), for a type without `#[derive(Record)]`.
@@ -22,21 +20,28 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.read_key("read", key, || self.read_in_replica(key), |found| found.into_iter().next()).await
     }
 
-    /// Returns the record of each key, in the order of the keys. The reads run concurrently, and each sees the latest
-    /// write of its key. To read all keys at the same instant, use a transaction.
+    /// Returns the record of each key, in the order of the keys. The records are those of one instant, unless the
+    /// table is eventual.
     ///
     /// # Errors
     /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "get_many")]
     #[doc(alias = "mget")]
     pub async fn read_many(&self, keys: impl IntoIterator<Item: Serialize>) -> Result<Vec<Option<T>>, Error> {
-        let keys = Vec::from_iter(keys);
-        let mut records = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(CONCURRENT_READS) {
-            let reads = Vec::from_iter(keys.iter().map(|key| self.read(key)));
-            records.extend(try_join_all(reads).await?);
-        }
-        Ok(records)
+        budget::consume().await;
+        let keys = keys.into_iter().map(|key| self.keys().term(&key)).collect::<Result<Vec<_>, _>>()?;
+        let work = pin!(async move {
+            let found = self.table.with_current_schema(|| self.table.lookup_many(&keys)).await?;
+            let decode = |(key, objects): (&Term, Vec<Object>)| {
+                self.count_access(|| Ok(key.clone()));
+                match objects.first() {
+                    Some(object) => self.decode(object).map(Some),
+                    None => self.check_key(key).map(|()| None),
+                }
+            };
+            keys.iter().zip(found).map(decode).collect()
+        });
+        self.traced("read_many", work).await
     }
 
     /// Returns whether a record exists for `key`.

@@ -29,6 +29,7 @@ mod mistakes;
 mod mixed_versions;
 mod moves;
 mod nodes;
+mod one_state;
 mod partitioned;
 mod partitioning;
 mod placements;

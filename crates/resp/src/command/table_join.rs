@@ -8,7 +8,7 @@ pub(crate) use statement::joined_tables;
 use std::time::Duration;
 
 use mnemon_table::join::{Method, Row, Step};
-use mnemon_table::{Catalog, TableError, Transaction, TransactionOptions};
+use mnemon_table::{Catalog, TableError};
 use mnemon_term::json;
 
 use crate::answer::Answer;
@@ -25,8 +25,7 @@ const TIME_LIMIT_MS: u64 = 60_000;
 /// `T.JOIN table clause ...`
 pub(super) fn join(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let statement = Statement::parse(context.catalog, args).map_err(|error| from_table_error(&error))?;
-    let catalog = context.catalog.clone();
-    Ok(Box::pin(context.long_work.joins.clone().read(async move { answer(&catalog, &statement).await })))
+    Ok(Box::pin(context.long_work.joins.clone().read(async move { answer(&statement).await })))
 }
 
 /// `T.EXPLAIN table clause ...`
@@ -53,16 +52,8 @@ fn describe_step(step: Step) -> Reply {
     Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).into())
 }
 
-async fn answer(catalog: &Catalog, statement: &Statement) -> Answer {
-    let run = async {
-        if statement.reads_snapshot {
-            let options = TransactionOptions { read_only: true, deadline_ms: TIME_LIMIT_MS };
-            catalog.transaction_with(options, |transaction| encode(statement, Some(transaction))).await
-        } else {
-            encode(statement, None).await
-        }
-    };
-    match tokio::time::timeout(Duration::from_millis(TIME_LIMIT_MS), run).await {
+async fn answer(statement: &Statement) -> Answer {
+    match tokio::time::timeout(Duration::from_millis(TIME_LIMIT_MS), encode(statement)).await {
         Ok(Ok(bytes)) => Answer::Encoded(bytes),
         Ok(Err(error)) => from_table_error(&error),
         Err(_) => Answer::failure(format!(
@@ -72,8 +63,8 @@ async fn answer(catalog: &Catalog, statement: &Statement) -> Answer {
 }
 
 /// Builds the whole reply, because a RESP array starts with its length.
-async fn encode(statement: &Statement, transaction: Option<Transaction>) -> Result<Vec<u8>, TableError> {
-    let mut cursor = statement.join.open(transaction)?;
+async fn encode(statement: &Statement) -> Result<Vec<u8>, TableError> {
+    let mut cursor = statement.join.open(None)?;
     let (mut reply, mut text, mut rows) = (Vec::new(), Vec::new(), 0);
     while let Some(page) = cursor.next_page().await? {
         for row in page.rows() {

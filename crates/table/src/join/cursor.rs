@@ -5,18 +5,24 @@ use super::batch::{BATCH_ROWS, Batch};
 use super::groups::Groups;
 use super::memory::{Memory, record_bytes};
 use super::page::{OwnedRow, Page, Rows};
-use super::plan::Plan;
+use super::plan::{Method, Plan, Source};
 use super::reader::{Context, Reader};
 use super::sorter::Sorter;
 use super::stage::Stage;
 use crate::boxed::Boxed;
 use crate::cancellation;
 use crate::error::TableError;
+use crate::pinned::Pinned;
+use crate::query::Query;
 use crate::transaction::Transaction;
 
-/// A running join. It may hold a snapshot until it is dropped.
+/// How often a join starts again because it has lost a snapshot.
+const RESTARTS_MAX: u32 = 2;
+
+/// A running join. It holds its snapshots until it is dropped.
 pub struct Cursor {
     plan: Plan,
+    max_bytes: usize,
     context: Context,
     outer: Option<Reader>,
     /// One stage for each table after the first.
@@ -25,17 +31,22 @@ pub struct Cursor {
     collected: std::vec::IntoIter<OwnedRow>,
     /// The maximum number of rows that are still to be produced.
     remaining: usize,
+    /// Zero in a transaction, and once rows have been returned.
+    restarts_left: u32,
 }
 
 impl Join {
-    /// Plans the join. With a transaction, all reads are part of it.
+    /// Plans the join. With a transaction, all reads are part of it. Otherwise they see one state of all local and
+    /// strong tables, which is taken when the first page is read.
     ///
     /// # Errors
     /// Same as [`explain`](Self::explain).
     pub fn open(&self, transaction: Option<Transaction>) -> Result<Cursor, TableError> {
         Ok(Cursor {
             plan: Plan::new(self)?,
-            context: Context { transaction, memory: Memory::new(self.max_bytes) },
+            max_bytes: self.max_bytes,
+            restarts_left: if transaction.is_some() { 0 } else { RESTARTS_MAX },
+            context: Context { transaction, pinned: Vec::new(), memory: Memory::new(self.max_bytes) },
             outer: None,
             stages: (1..self.inputs.len()).map(|_| Stage::default()).collect(),
             collected: Vec::new().into_iter(),
@@ -52,20 +63,51 @@ impl Cursor {
     /// queries and of the transaction.
     pub fn next_page(&mut self) -> Boxed<'_, Option<Page>> {
         Box::pin(async move {
-            if self.remaining > 0 && (self.plan.is_grouped || !self.plan.order.is_empty()) {
-                self.collected = self.collect_rows().await?.into_iter();
-                self.remaining = 0;
+            loop {
+                match self.read_page().await {
+                    Err(TableError::SnapshotExpired(_)) if self.restarts_left > 0 => self.restart(),
+                    page => {
+                        self.restarts_left = 0;
+                        return page;
+                    }
+                }
             }
-            if self.remaining == 0 {
-                let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
-                return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
-            }
-            let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
-            let rows = batch.rows().min(self.remaining);
-            batch.positions.truncate(rows * batch.records.len());
-            self.remaining -= rows;
-            Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
         })
+    }
+
+    fn restart(&mut self) {
+        self.restarts_left -= 1;
+        self.outer = None;
+        self.stages.fill_with(Stage::default);
+        self.context.pinned.clear();
+        self.context.memory = Memory::new(self.max_bytes);
+    }
+
+    /// Opens the snapshots of all tables.
+    async fn pin(&mut self) -> Result<(), TableError> {
+        let wanted = |source: &Source| match source.step.method {
+            Method::Lookup => (source.table.clone(), Query::all()),
+            Method::Outer | Method::Hash => (source.table.clone(), source.filter.clone()),
+        };
+        let wanted = self.plan.sources.iter().map(wanted).collect();
+        self.context.pinned = Pinned::open(wanted).await?;
+        Ok(())
+    }
+
+    async fn read_page(&mut self) -> Result<Option<Page>, TableError> {
+        if self.remaining > 0 && (self.plan.is_grouped || !self.plan.order.is_empty()) {
+            self.collected = self.collect_rows().await?.into_iter();
+            self.remaining = 0;
+        }
+        if self.remaining == 0 {
+            let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
+            return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
+        }
+        let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
+        let rows = batch.rows().min(self.remaining);
+        batch.positions.truncate(rows * batch.records.len());
+        self.remaining -= rows;
+        Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
     }
 
     async fn collect_rows(&mut self) -> Result<Vec<OwnedRow>, TableError> {
@@ -105,6 +147,9 @@ impl Cursor {
 
     /// Combines small pages, so that a selective filter does not cause a lookup per record.
     async fn read_outer(&mut self) -> Result<Option<Batch>, TableError> {
+        if self.context.transaction.is_none() && self.context.pinned.is_empty() {
+            self.pin().await?;
+        }
         let source = &self.plan.sources[0];
         let reader = match self.outer.take() {
             Some(reader) => reader,

@@ -81,6 +81,8 @@ impl Column {
 
 /// A resolved [`Input`].
 pub(super) struct Source {
+    /// Its position in the join.
+    pub(super) input: usize,
     pub(super) table: Arc<Table>,
     /// The schema to which all positions refer, and the table's shape just before it was read.
     pub(super) schema: Arc<Schema>,
@@ -178,7 +180,15 @@ impl Source {
             _ if earlier.is_empty() => (Method::Outer, access),
             _ => (Method::Hash, access),
         };
-        Ok(Self { table, schema, shape, filter, on, step: Step { table: name, method, access } })
+        Ok(Self {
+            input: earlier.len(),
+            table,
+            schema,
+            shape,
+            filter,
+            on,
+            step: Step { table: name, method, access },
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use super::memory::{Memory, OVERHEAD_BYTES, record_bytes};
 use super::plan::Source;
 use crate::error::TableError;
 use crate::object::Object;
+use crate::pinned::Pinned;
 use crate::query::Query;
 use crate::record_scan::RecordScan;
 use crate::schema::Schema;
@@ -16,6 +17,8 @@ use crate::transaction::Transaction;
 /// The state that all reads of a join share.
 pub(super) struct Context {
     pub(super) transaction: Option<Transaction>,
+    /// Outside a transaction, the state of each table. It is empty until the first read.
+    pub(super) pinned: Vec<Pinned>,
     pub(super) memory: Memory,
 }
 
@@ -30,16 +33,23 @@ impl Reader {
     /// Opens a reader. The caller must then [`reserve`](Self::reserve) its memory.
     pub(super) async fn open(source: &Source, query: Query, context: &Context) -> Result<Self, TableError> {
         let table = &source.table;
-        let Some(transaction) = &context.transaction else {
-            return Self::scan(RecordScan::matching(table.clone(), query)).await;
+        let scan = match &context.transaction {
+            Some(transaction) => RecordScan::within(transaction, table, &query).await?,
+            None => RecordScan::at(&context.pinned[source.input], table, &query).await?,
         };
-        if let Some(scan) = RecordScan::within(transaction, table, &query).await? {
+        if let Some(scan) = scan {
             return Self::scan(scan).await;
         }
         // The result is truncated only if it cannot be reserved.
         let available = context.memory.available();
         let query = query.limit(available / OVERHEAD_BYTES + 1);
-        match limit_searches(available, transaction.select(table, &query)).await {
+        let select = async {
+            match &context.transaction {
+                Some(transaction) => transaction.select(table, &query).await,
+                None => context.pinned[source.input].select(table, &query).await,
+            }
+        };
+        match limit_searches(available, select).await {
             Err(TableError::SearchTooLarge(_)) => Err(context.memory.exceeded()),
             found => Ok(Self::Selected(found?.into_iter())),
         }

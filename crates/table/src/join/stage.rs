@@ -130,8 +130,11 @@ impl Stage {
             return Ok(None);
         }
         self.scan_cost = Some(u64::MAX);
-        let mut trial =
-            Context { transaction: None, memory: Memory::new(context.memory.available() / MEMORY_PARTS) };
+        let mut trial = Context {
+            transaction: None,
+            pinned: context.pinned.clone(),
+            memory: Memory::new(context.memory.available() / MEMORY_PARTS),
+        };
         match source.read_all(&mut trial).await {
             Ok(all) => {
                 context.memory.reserve(record_bytes(&all))?;

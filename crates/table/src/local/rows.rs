@@ -24,7 +24,15 @@ impl LocalTable {
     /// # Errors
     /// Same as [`get`](Self::get).
     pub fn try_size(&self) -> Result<usize, TableError> {
-        let size = self.size();
+        self.unless_closed(self.size())
+    }
+
+    /// Like `try_size`, but never counts a part of a commit. O(shards).
+    pub(crate) fn exact_size(&self) -> Result<usize, TableError> {
+        self.unless_closed(self.copy().exact_len())
+    }
+
+    fn unless_closed(&self, size: usize) -> Result<usize, TableError> {
         // A replica closes before its rows are removed.
         self.copy().check_open().map(|()| size).map_err(|refused| self.explain(refused))
     }

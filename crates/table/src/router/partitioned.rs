@@ -19,7 +19,7 @@ use super::remote::{Read, Reply, Request, Write};
 use crate::directory::{NOT_IN_PARTITIONS, Partitioned};
 use crate::error::TableError;
 use crate::local::reading::Step;
-use crate::query::{Planner, Route};
+use crate::query::{Planner, Query, Route};
 use crate::table_version::TableVersion;
 use merge::Order;
 
@@ -68,6 +68,16 @@ impl TableVersion {
         };
         let parts = partitions.into_iter().map(|partition| (of.destination(partition), request.clone()));
         Ok((parts.collect(), merge))
+    }
+
+    /// The destinations that may hold records that match a query.
+    ///
+    /// # Errors
+    /// `NoTable`, `BadQuery`.
+    pub(crate) fn destinations_of_search(&self, query: &Query) -> Result<Vec<Destination>, TableError> {
+        let Some(of) = self.partitions() else { return Ok(self.destinations()) };
+        let (parts, _) = self.split(of, &Arc::new(Request::Read(Read::Select(query.clone()))))?;
+        Ok(parts.into_iter().map(|(to, _)| to).collect())
     }
 
     /// The encoded key that a write changes.

@@ -214,6 +214,10 @@ impl Table {
             } else {
                 current.schema_history = before.schema_history.elsewhere(schema);
             }
+            // The cached statistics may be older than the writes to the replica that this node has had.
+            if before.here().is_some_and(|rows| rows.info().size > 0) {
+                current.record_write();
+            }
             current.take_over_from(before, 0);
             current
         })

@@ -14,18 +14,23 @@ use mnemon_store::{ChangeTracker, Keys, Row, Scan, Snapshot, StoreError, row_ima
 use parking_lot::Mutex;
 
 use super::Destination;
-use super::remote::{RemoteSession, Reply, Request};
+use super::remote::{Holder, RemoteSession, Reply, Request};
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::local::matching_rows::MatchingRows;
+use crate::pinned::expired;
 use crate::query::Query;
 use crate::table_version::TableVersion;
+use crate::transaction::Transaction;
 
 const PAGE_BYTES: usize = 128 << 10;
 /// A page is smaller than `PAGE_BYTES` if a message cannot hold this many.
 const PAGES_PER_MESSAGE: usize = 16;
 /// The most pages of the table that a search examines for one page of its stream, which may therefore be empty.
 const EXAMINED_PAGES: usize = 64;
+/// The factor by which both limits are lower for the page that comes with a new snapshot. The caller may have locked the
+/// table until it has the snapshots of all partitions.
+const OPENING_DIVISOR: usize = 8;
 /// How long a snapshot is kept for a reader on another node.
 pub(crate) const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 /// How long a stream is kept after its reader has stopped or lost its connection.
@@ -57,6 +62,8 @@ enum Source {
     Snapshot(Arc<Snapshot>),
     Live(ChangeTracker),
     Search(Snapshot, Box<MatchingRows>),
+    /// A search in the snapshot of a read-only transaction.
+    Transaction(Transaction, Box<MatchingRows>),
 }
 
 /// The session of a stream, on the replica.
@@ -133,9 +140,25 @@ impl Sender {
         let shape = table.shape();
         table.read_barrier().await?;
         let snapshot = table.settled_snapshot(SNAPSHOT_TTL_MS).await?;
-        let mut sender =
-            Self::new(Source::Search(snapshot, Box::new(MatchingRows::new(table, query.clone())?)));
-        let (bytes, ends_round) = sender.take_page(table)?;
+        let rows = Box::new(MatchingRows::new(table, query.clone())?);
+        Self::new(Source::Search(snapshot, rows)).reply_with_first_page(table, shape)
+    }
+
+    /// Like `open_search`, on the snapshot of a read-only transaction.
+    pub(crate) fn open_search_in(
+        transaction: &Transaction,
+        table: &LocalTable,
+        query: &Query,
+    ) -> Result<Reply, TableError> {
+        let shape = table.shape();
+        let rows =
+            transaction.read_snapshot(&table.owner(), |rows, _| MatchingRows::new(rows, query.clone()))?;
+        Self::new(Source::Transaction(transaction.clone(), Box::new(rows)))
+            .reply_with_first_page(table, shape)
+    }
+
+    fn reply_with_first_page(mut self, table: &LocalTable, shape: u32) -> Result<Reply, TableError> {
+        let (bytes, ends_round) = self.take_page(table)?;
         if table.shape() != shape {
             return Err(TableError::Transforming(table.name()));
         }
@@ -143,7 +166,7 @@ impl Sender {
         if ends_round {
             return Ok(page);
         }
-        Ok(Reply::Session { id: table.open_session(Mutex::new(sender), IDLE_LIMIT)?, reply: Box::new(page) })
+        Ok(Reply::Session { id: table.open_session(Mutex::new(self), IDLE_LIMIT)?, reply: Box::new(page) })
     }
 
     pub(crate) fn of_snapshot(snapshot: Arc<Snapshot>) -> Self {
@@ -161,16 +184,19 @@ impl Sender {
         if let (true, Source::Live(tracker)) = (self.has_ended_round, &self.source) {
             self.changed = tracker.take();
         }
-        let page_bytes = PAGE_BYTES.min(table.store().limits().message_bytes() / PAGES_PER_MESSAGE);
+        let is_opening = self.pages == 0 && matches!(self.source, Source::Search(..));
+        let divisor = if is_opening { OPENING_DIVISOR } else { 1 };
+        let page_bytes =
+            (PAGE_BYTES / divisor).min(table.store().limits().message_bytes() / PAGES_PER_MESSAGE);
         let mut page: Vec<u8> = self.unsent.drain(..self.unsent.len().min(page_bytes)).collect();
         let (mut examined, mut is_finished) = (0, false);
-        while page.len() < page_bytes && examined < EXAMINED_PAGES && !is_finished {
+        while page.len() < page_bytes && examined < EXAMINED_PAGES / divisor && !is_finished {
             if let Some(piece) = self.pieces.as_mut().and_then(Pieces::next) {
                 page.extend(piece.bytes);
             } else if let Some(row) = self.scanned.next() {
                 page = self.append(&RowChange::Put(row), page, page_bytes).map_err(failed)?;
             } else if let Some(rows) = self.next_rows(table)? {
-                examined += usize::from(matches!(self.source, Source::Search(..)));
+                examined += usize::from(matches!(self.source, Source::Search(..) | Source::Transaction(..)));
                 self.scanned = rows.into_iter();
             } else if let Some(key) = self.changed.pop_first() {
                 let row = table.copy().read_including_expired(&key).map_err(failed)?;
@@ -213,6 +239,11 @@ impl Sender {
     fn next_rows(&mut self, table: &LocalTable) -> Result<Option<Vec<Row>>, TableError> {
         let snapshot = match &mut self.source {
             Source::Search(snapshot, rows) => return rows.next_page(table, snapshot),
+            Source::Transaction(transaction, rows) => {
+                return transaction
+                    .read_snapshot(&table.owner(), |table, at| rows.next_page(table, at))
+                    .map_err(expired);
+            }
             Source::Snapshot(snapshot) => Some(&**snapshot),
             Source::Live(_) => None,
         };
@@ -252,12 +283,18 @@ impl RowStream {
         to: Destination,
         query: Query,
     ) -> Result<Self, TableError> {
-        Ok(match table.ask_holder(to, None, Request::OpenSearch(query)).await? {
-            (holder, Reply::Session { id, reply }) => {
+        let (holder, reply) = table.ask_holder(to, None, Request::OpenSearch(query)).await?;
+        Ok(Self::of_reply(table, holder, reply))
+    }
+
+    /// Continues after the reply that has opened a search.
+    pub(crate) fn of_reply(table: &TableVersion, holder: Holder, reply: Reply) -> Self {
+        match reply {
+            Reply::Session { id, reply } => {
                 Self::new(Some(RemoteSession::new(table, holder, id)), Some(*reply), 0)
             }
-            (_, only_page) => Self::new(None, Some(only_page), 0),
-        })
+            only_page => Self::new(None, Some(only_page), 0),
+        }
     }
 
     async fn open(table: &TableVersion, to: Destination, is_live: bool) -> Result<Self, TableError> {

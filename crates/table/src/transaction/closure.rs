@@ -10,6 +10,7 @@ mod remote;
 mod reporting;
 mod run;
 mod sessions;
+mod snapshot_session;
 mod snapshots;
 mod writes;
 
@@ -34,6 +35,7 @@ use remote::Remote;
 
 pub use run::TransactionOptions;
 pub(crate) use sessions::TransactionStep;
+pub(crate) use snapshot_session::SnapshotSession;
 
 /// The handle of one attempt of a transaction. After the closure has ended, it returns `NoTransaction`.
 #[derive(Clone, ThreadSafe)]

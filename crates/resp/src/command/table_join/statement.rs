@@ -13,7 +13,7 @@ use crate::protocol::Args;
 
 const KEYWORDS: [&str; 8] = ["AS", "WHERE", "JOIN", "ON", "SELECT", "ORDER", "LIMIT", "READ"];
 const USAGE: &str = "T.JOIN table [AS name] [WHERE condition] [JOIN table [AS name] ON a.x=b.y,... \
-                     [WHERE condition]]... [SELECT column,...] [ORDER [-]column,...] [LIMIT n] [READ snapshot]";
+                     [WHERE condition]]... [SELECT column,...] [ORDER [-]column,...] [LIMIT n]";
 /// The maximum length of a name given with `AS`, which each default column repeats.
 const MAX_ALIAS_BYTES: usize = 255;
 
@@ -21,7 +21,6 @@ pub(super) struct Statement {
     pub(super) join: Join,
     /// The name of each column. Never empty.
     pub(super) names: Vec<String>,
-    pub(super) reads_snapshot: bool,
     /// The name by which columns refer to each table.
     aliases: Vec<String>,
 }
@@ -41,8 +40,7 @@ impl Statement {
     pub(super) fn parse(catalog: &Catalog, args: Args<'_>) -> Result<Self, TableError> {
         let first = text(arg(args, 1))?;
         let join = Join::new(catalog.get(first)?);
-        let mut this =
-            Self { join, names: Vec::new(), reads_snapshot: false, aliases: vec![first.to_owned()] };
+        let mut this = Self { join, names: Vec::new(), aliases: vec![first.to_owned()] };
         for at in (2..args.len()).step_by(2) {
             let clause = keyword(arg(args, at)).zip(args.get(at + 1));
             let (word, value) = clause.ok_or_else(|| misused(&String::from_utf8_lossy(arg(args, at))))?;
@@ -104,7 +102,8 @@ impl Statement {
                     limit.ok_or_else(|| bad(value, "is not a valid LIMIT; use a non-negative integer"))?,
                 );
             }
-            "READ" if value.eq_ignore_ascii_case("snapshot") => self.reads_snapshot = true,
+            // This names the default.
+            "READ" if value.eq_ignore_ascii_case("snapshot") => {}
             _ => return Err(misused(word)),
         }
         Ok(())

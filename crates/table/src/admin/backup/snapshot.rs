@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use mnemon_store::{Row, Snapshot};
+use mnemon_store::{Row, Snapshot, TableId};
 
 use super::remote_pages::RemotePages;
 use crate::admin::Admin;
@@ -26,6 +26,8 @@ pub struct CatalogSnapshot {
     snapshot: Snapshot,
     /// The snapshot of each replication group, paired with one of the group's tables to identify the group.
     groups: Vec<(Arc<Table>, Snapshot)>,
+    /// The tables to which transactions were prepared to write when those snapshots were opened.
+    unsettled: Vec<TableId>,
     time_ms: u64,
     tables: Vec<TableSnapshot>,
     unreachable: BTreeMap<String, TableError>,
@@ -134,15 +136,26 @@ impl Admin {
         tables.sort_by_key(|table| database_number(table.schema.name()).unwrap_or(usize::MAX));
         let snapshot = self.local.store().snapshot(ttl_ms);
         let mut groups: Vec<(Arc<Table>, Snapshot)> = Vec::new();
+        let mut unsettled = Vec::new();
         for TableSnapshot { table, .. } in &tables {
             if table.id().is_shared()
                 && !table.is_remote()
                 && !groups.iter().any(|(other, _)| table.is_in_same_group(other))
             {
-                groups.push((table.clone(), table.store().snapshot(ttl_ms)));
+                let store = table.store();
+                let pending = store.pending.read();
+                unsettled.extend(pending.tables());
+                groups.push((table.clone(), store.snapshot(ttl_ms)));
             }
         }
-        CatalogSnapshot { time_ms: self.local.store().now_ms(), snapshot, groups, tables, unreachable }
+        CatalogSnapshot {
+            time_ms: self.local.store().now_ms(),
+            snapshot,
+            groups,
+            unsettled,
+            tables,
+            unreachable,
+        }
     }
 }
 
@@ -163,6 +176,12 @@ impl CatalogSnapshot {
     #[must_use]
     pub fn tables(&self) -> &[TableSnapshot] {
         &self.tables
+    }
+
+    /// Whether the snapshot may lack a table's part of a transaction across groups that was already acknowledged.
+    #[must_use]
+    pub fn is_unsettled(&self, of: &TableSnapshot) -> bool {
+        self.unsettled.contains(&of.table.first_version().id())
     }
 
     /// The tables whose rows could not be reached when the snapshot was opened, each with the cause.

@@ -10,7 +10,10 @@ use crate::directory::Partitioned;
 use crate::error::TableError;
 use crate::local::reading::KeyRange;
 use crate::object::Object;
-use crate::router::remote::{Read, Request};
+use crate::pinned::Pinned;
+use crate::query::Query;
+use crate::router::Destination;
+use crate::router::remote::Read;
 use crate::table_version::TableVersion;
 
 /// Records per partition held in memory during an ordered fold.
@@ -25,11 +28,12 @@ impl TableVersion {
         mut sum: A,
         mut step: impl FnMut(A, &Object) -> A,
     ) -> Result<A, TableError> {
+        let pinned = Pinned::open(vec![(self.owner(), Query::all())]).await?.remove(0);
         let mut pages = Vec::new();
         // The next record of each partition.
         let mut heads = BTreeMap::new();
         for partition in 0..of.names().len() {
-            let mut page = self.page(of, partition, Bound::Unbounded).await?;
+            let mut page = self.page(&pinned, of.destination(partition), Bound::Unbounded).await?;
             heads.extend(page.next().map(|head| (self.key_bytes_of(&head), (partition, head))));
             pages.push(page);
         }
@@ -39,7 +43,8 @@ impl TableVersion {
             if next.is_none()
                 && let Some(key) = object.record().key()
             {
-                pages[partition] = self.page(of, partition, Bound::Excluded(key.to_term()?)).await?;
+                pages[partition] =
+                    self.page(&pinned, of.destination(partition), Bound::Excluded(key.to_term()?)).await?;
                 next = pages[partition].next();
             }
             heads.extend(next.map(|head| (self.key_bytes_of(&head), (partition, head))));
@@ -50,23 +55,14 @@ impl TableVersion {
     /// Fetches the next page of records from a partition.
     async fn page(
         &self,
-        of: &Partitioned,
-        partition: usize,
+        pinned: &Pinned,
+        to: Destination,
         from: Bound<Term>,
     ) -> Result<IntoIter<Object>, TableError> {
         let range = KeyRange { from, limit: Some(PAGE_RECORDS), ..KeyRange::default() };
-        Ok(self.read_partition(of, partition, Read::Range(range)).await?.into_iter())
-    }
-
-    async fn read_partition(
-        &self,
-        of: &Partitioned,
-        partition: usize,
-        read: Read,
-    ) -> Result<Vec<Object>, TableError> {
-        match self.ask_at(of.destination(partition), Request::Read(read)).await {
+        match pinned.read_at(self, to, Read::Range(range)).await {
             Err(_) if self.is_dropped() => Err(TableError::NoTable(self.name())),
-            reply => reply?.objects(),
+            reply => Ok(reply?.objects()?.into_iter()),
         }
     }
 

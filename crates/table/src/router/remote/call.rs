@@ -127,6 +127,9 @@ impl TableCall {
             Ok(Reply::Refused(refusal)) => Err(refusal.into_error(self.table.name(), causes)),
             Err(error) if self.to.is_partition() => Err(error.with_table(self.table.name())),
             Ok(mut reply) => {
+                if self.request.may_add_record() {
+                    self.table.record_write();
+                }
                 search_limit::receive(|| reply.record_bytes())?;
                 reply.offset_versions(self.table.version_offset(self.to.epoch()));
                 Ok(reply)

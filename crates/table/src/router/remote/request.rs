@@ -206,6 +206,13 @@ impl Request {
         }
     }
 
+    pub(super) fn may_add_record(&self) -> bool {
+        match self {
+            Self::Write(write) => !matches!(write, Write::Delete(_) | Write::DeleteObject(_)),
+            other => matches!(other, Self::Commit(_) | Self::Fill { .. }),
+        }
+    }
+
     /// Whether the request is a plain read or write, which waits only for its replica.
     pub(super) fn is_plain(&self) -> bool {
         matches!(

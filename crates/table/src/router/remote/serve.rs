@@ -107,7 +107,10 @@ impl LocalTable {
             Request::Schema => Ok(Reply::Flag(true)),
             Request::Size => {
                 self.row_barrier(None).await?;
-                Ok(Reply::of_count(self.try_size()? as u64))
+                // A caller that needs one state of all partitions locks them itself.
+                let is_partition = partition_of(self.schema().name()).is_some();
+                let size = if is_partition { self.exact_size() } else { self.settled_size().await };
+                Ok(Reply::of_count(size? as u64))
             }
             Request::Info => {
                 self.read_barrier().await?;

@@ -13,7 +13,9 @@ use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::prepared::Prepared;
+use crate::query::Query;
 use crate::router::remote::{Read, Reply, Write};
+use crate::router::row_stream::Sender;
 use crate::table::Table;
 use crate::transaction::cross_group::{CommitId, with_definitions};
 use crate::transaction::{Stop, Turn};
@@ -35,8 +37,10 @@ impl TransactionStep {
     /// Whether the step is safe to repeat: it opens a new session each time, or it only reads.
     pub(crate) fn is_repeatable(&self) -> bool {
         matches!(self.session, StepSession::New { .. })
-            || matches!((self.session, &self.action), (StepSession::Open(_), Action::Read(_)))
-                && self.marks.is_empty()
+            || matches!(
+                (self.session, &self.action),
+                (StepSession::Open(_), Action::Read(_) | Action::Search(_) | Action::Open)
+            ) && self.marks.is_empty()
     }
 }
 
@@ -71,6 +75,8 @@ pub(super) enum Action {
     Open,
     /// Like `Commit`, and leaves a receipt.
     CommitAs(CommitId),
+    /// Like `Request::OpenSearch`, on the snapshot of a read-only attempt. Needs format level 19.
+    Search(Query),
 }
 
 impl LocalTable {
@@ -96,7 +102,9 @@ impl LocalTable {
         // The step may be for another table of the group than the one that opened the session.
         let Some(served) = self.router.sessions.get::<Transaction>(id) else { return Ok(Reply::NoSession) };
         match &step.action {
-            Action::Read(_) if table.may_have_moved() => served.join_group(&table).await?,
+            Action::Read(_) | Action::Search(_) if table.may_have_moved() => {
+                served.join_group(&table).await?
+            }
             Action::Validate => self.read_barrier().await?,
             Action::Commit {} | Action::CommitAs(_) | Action::Export if !self.router.sessions.close(id) => {
                 return Ok(Reply::NoSession);
@@ -107,6 +115,7 @@ impl LocalTable {
         let clock = served.0.state.lock().attempt.replica.clock;
         let answer = match &step.action {
             Action::Read(read) => served.serve_read(&table, read).await,
+            Action::Search(query) => Sender::open_search_in(&served, self, query),
             Action::Write(write) => served.serve_write(&table, write, epoch).await,
             Action::Commit {} => return served.serve_commit(&catalog).await,
             Action::CommitAs(id) => {

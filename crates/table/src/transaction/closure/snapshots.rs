@@ -12,13 +12,13 @@ use futures_util::future::try_join_all;
 use mnemon_store::{GroupId, TableId};
 
 use super::remote::Remote;
-use super::sessions::{Action, IDLE_LIMIT, StepSession, TransactionStep};
+use super::snapshot_session::SnapshotSession;
 use super::{Transaction, TransactionOptions};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::router::Destination;
-use crate::router::remote::{Read, RemoteSession, Reply, Request};
+use crate::router::remote::{Read, Reply};
 use crate::table_version::TableVersion;
 use crate::transaction::cross_group::{Coordinator, RowLock};
 use crate::transaction::{Again, Rejection, Stop};
@@ -39,7 +39,7 @@ pub(super) struct Snapshots {
 struct Site {
     /// `None` for an eventual table or partition.
     group: Option<GroupId>,
-    session: Option<RemoteSession>,
+    session: SnapshotSession,
 }
 
 impl Transaction {
@@ -98,7 +98,7 @@ impl Snapshots {
             return Err(TableError::CrossPartition(table.name()));
         }
         let site = self.sites.iter().position(|site| site.group == group).unwrap_or_else(|| {
-            self.sites.push(Site { group, session: None });
+            self.sites.push(Site { group, session: SnapshotSession::new(self.deadline_ms) });
             self.sites.len() - 1
         });
         self.homes.insert(to.clone(), site);
@@ -118,7 +118,7 @@ impl Snapshots {
         for (position, (to, read)) in parts.into_iter().enumerate() {
             if !self.homes.contains_key(&to) {
                 let site = self.bind(table, &to)?;
-                let may_lack_rows = self.sites[site].session.is_some()
+                let may_lack_rows = self.sites[site].session.is_open()
                     && self.catalog.router.schema_changes.load(Ordering::SeqCst) != self.schema_changes;
                 if self.sites.len() > 1 || may_lack_rows {
                     return Err(Again::Unlocked.into());
@@ -127,17 +127,17 @@ impl Snapshots {
             queues.entry(self.homes[&to]).or_default().push((position, to, read));
         }
         debug_assert!(
-            queues.keys().all(|site| self.sites[*site].session.is_some())
-                || queues.len() == 1 && self.sites.iter().all(|site| site.session.is_none()),
+            queues.keys().all(|site| self.sites[*site].session.is_open())
+                || queues.len() == 1 && self.sites.iter().all(|site| !site.session.is_open()),
             "the snapshots of several groups are opened together"
         );
-        let (deadline_ms, mut running) = (self.deadline_ms, Vec::new());
-        for (position, site) in self.sites.iter_mut().enumerate() {
+        let mut running = Vec::new();
+        for (position, site) in self.sites.iter().enumerate() {
             let Some(queue) = queues.remove(&position) else { continue };
             running.push(async move {
                 let mut replies = Vec::new();
                 for (position, to, read) in queue {
-                    let reply = site.step(table, to.clone(), Action::Read(read), deadline_ms).await?;
+                    let reply = site.session.read(table, to.clone(), read).await?;
                     replies.push((position, (to, Ok(reply))));
                 }
                 Ok::<_, TableError>(replies)
@@ -160,8 +160,8 @@ impl Snapshots {
         }
         let locks = self.homes.keys().map(|to| RowLock::new(to.clone(), None)).collect();
         let (locked, mut opening) = (Coordinator::lock(self.catalog.clone(), locks).await?, Vec::new());
-        for (site, (table, to)) in self.sites.iter_mut().zip(firsts.into_values()) {
-            opening.push(site.step(table, to, Action::Open, self.deadline_ms));
+        for (site, (table, to)) in self.sites.iter().zip(firsts.into_values()) {
+            opening.push(site.session.enter(table, to));
         }
         try_join_all(opening).await?;
         let has_moved = self
@@ -169,32 +169,5 @@ impl Snapshots {
             .iter()
             .any(|(to, site)| self.catalog.directory().raft_group(to) != self.sites[*site].group);
         if locked.unlock().await && !has_moved { Ok(()) } else { Err(TableError::Conflict) }
-    }
-}
-
-impl Site {
-    /// Runs one action, and opens the session if it is the first.
-    async fn step(
-        &mut self,
-        table: &TableVersion,
-        to: Destination,
-        action: Action,
-        deadline_ms: u64,
-    ) -> Result<Reply, TableError> {
-        let new = StepSession::New { read_only: true, deadline_ms };
-        let session = self.session.as_ref().map_or(new, |session| StepSession::Open(session.id));
-        let request = Request::Transaction(TransactionStep { session, marks: Vec::new(), action });
-        let node = self.session.as_ref().map(RemoteSession::node);
-        let (holder, id, reply) = match table.ask_holder(to, node, request).await {
-            Ok((holder, Reply::Session { id, reply })) => (holder, id, *reply),
-            // The session is lost.
-            Ok(_) | Err(TableError::OutcomeUnknown(_)) => return Err(TableError::Conflict),
-            Err(rejected) => return Err(rejected),
-        };
-        self.session.get_or_insert_with(|| RemoteSession::new(table, holder, id).kept_alive(IDLE_LIMIT));
-        match reply {
-            Reply::Refused(refusal) => Err(refusal.into_error(table.name(), &table.router.causes)),
-            reply => Ok(reply),
-        }
     }
 }

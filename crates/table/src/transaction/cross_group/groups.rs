@@ -349,6 +349,12 @@ impl Groups {
     ) -> Result<Applied, Rejection> {
         let commit = Commit::decode(encoded).map_err(|cause| Rejection::failed(cause.into()))?;
         let Err(stop) = self.coordinate(&commit, turn.take_locks(), id).await else {
+            for (table, used) in &self.tables {
+                let adds_row = |of: &TableOp<'_>| !matches!(of.op, Op::Delete { .. } | Op::Clear);
+                if commit.ops.iter().any(|of| of.table == *table && adds_row(of)) {
+                    used.handle.record_write();
+                }
+            }
             return Ok(Applied::default());
         };
         let fetched = self.row_locks(commit.ops.iter().map(|op| (op.table, op.op.key())));
@@ -427,7 +433,7 @@ impl Groups {
 }
 
 /// Classifies the error of a step that cannot have applied the transaction.
-fn before_commit(error: TableError) -> Stop {
+pub(super) fn before_commit(error: TableError) -> Stop {
     match before_decision(error) {
         TableError::Loading { table, .. } => Again::Relocated(table).into(),
         other => other.into(),

@@ -4,18 +4,15 @@
 //! rows that it examines, their results were all current in between. Otherwise the search runs on snapshots that are
 //! opened under a lock.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join_all};
-use mnemon_store::{Commit, GroupId, Overlay, Row, TableId};
+use futures_util::future::join_all;
+use mnemon_store::{Commit, Overlay, Row, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::call;
 use super::coordinator::before_decision;
 use super::groups::search_here;
-use super::rows::WantedRows;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
@@ -24,7 +21,7 @@ use crate::local::view::{Span, View, Walk};
 use crate::operations::READ_DEADLINE_MS;
 use crate::router::Destination;
 use crate::router::partitioned::Merge;
-use crate::router::remote::{Read, Reply, Request, undecodable};
+use crate::router::remote::{Read, Reply, Request};
 use crate::search::MidCommit;
 use crate::search_limit::across_partitions;
 use crate::table_version::TableVersion;
@@ -76,28 +73,15 @@ impl TableVersion {
     }
 
     async fn search_unchanged(&self, catalog: &Catalog, read: Read) -> Result<Reply, TableError> {
-        let (mut by_group, moved) =
-            (BTreeMap::<GroupId, Vec<_>>::new(), || TableError::Transforming(self.name()));
-        for (to, _) in
-            self.split(self.partitions().ok_or_else(moved)?, &Arc::new(Request::Read(read.clone())))?.0
-        {
-            by_group
-                .entry(catalog.directory().raft_group(&to).ok_or_else(moved)?)
-                .or_default()
-                .push(WantedRows { to, keys: Vec::new() });
-        }
-        let asked = by_group
-            .iter()
-            .map(|(group, wanted)| catalog.ask_group(*group, call::Request::Read(wanted.clone())));
-        let (replies, mut states) =
-            (try_join_all(Vec::from_iter(asked)).await.map_err(before_decision)?, BTreeMap::new());
-        for (wanted, reply) in by_group.into_values().zip(replies) {
-            let call::Reply::Rows(found) = reply else { return Err(undecodable()) };
-            for (wanted, found) in wanted.into_iter().zip(found) {
-                states.insert(wanted.to, ReadState::UnchangedSince(found.piece.table, found.clock));
-            }
-        }
-        self.read_in(Request::Read(read), |to| states.get(to).cloned().ok_or_else(moved)).await
+        let moved = || TableError::Transforming(self.name());
+        let request = Arc::new(Request::Read(read.clone()));
+        let (parts, _) = self.split(self.partitions().ok_or_else(moved)?, &request)?;
+        let homes = self.homes(&Vec::from_iter(parts.into_iter().map(|(to, _)| to)))?;
+        let clocks = catalog.clocks(&homes).await.map_err(before_decision)?;
+        let state = |to: &Destination| {
+            clocks.get(to).map(|&(table, clock)| ReadState::UnchangedSince(table, clock)).ok_or_else(moved)
+        };
+        self.read_in(Request::Read(read), state).await
     }
 
     /// Runs a search or a count on the given state of each partition.

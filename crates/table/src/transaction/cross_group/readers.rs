@@ -92,32 +92,47 @@ impl LocalTable {
 
     /// Opens a snapshot in which no transaction on this table is half applied. Call this after a read barrier.
     pub(crate) async fn settled_snapshot(&self, ttl_ms: u64) -> Result<Snapshot, TableError> {
+        self.read_settled(move |rows| rows.store().snapshot(ttl_ms)).await
+    }
+
+    /// Like `settled_snapshot`, for the number of rows.
+    pub(crate) async fn settled_size(&self) -> Result<usize, TableError> {
+        self.read_settled(Self::exact_size).await?
+    }
+
+    async fn read_settled<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Self) -> T + Send + Sync + 'static,
+    ) -> Result<T, TableError> {
         self.check_exists()?;
-        match self.snapshot_unless_locked(ttl_ms) {
-            Some(snapshot) => Ok(snapshot),
-            None => self.snapshot_under_lock(ttl_ms).await,
+        match self.read_unless_locked(&read) {
+            Some(found) => Ok(found),
+            None => self.read_under_lock(read).await,
         }
     }
 
-    fn snapshot_unless_locked(&self, ttl_ms: u64) -> Option<Snapshot> {
+    fn read_unless_locked<T>(&self, read: &impl Fn(&Self) -> T) -> Option<T> {
         let pending = self.id().is_shared().then(|| self.store().pending.read());
         let is_locked = pending.as_ref().is_some_and(|pending| pending.covers(self.id(), None));
-        (!is_locked).then(|| self.store().snapshot(ttl_ms))
+        (!is_locked).then(|| read(self))
     }
 
     #[cold]
-    fn snapshot_under_lock(&self, ttl_ms: u64) -> Boxed<'_, Snapshot> {
+    fn read_under_lock<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Self) -> T + Send + Sync + 'static,
+    ) -> Boxed<'_, T> {
         Box::pin(async move {
             // A lock request behind a transaction that is stuck would delay all writers.
             self.await_writers(None).await?;
             self.check_exists()?;
-            if let Some(snapshot) = self.snapshot_unless_locked(ttl_ms) {
-                return Ok(snapshot);
+            if let Some(found) = self.read_unless_locked(&read) {
+                return Ok(found);
             }
             let table = vec![RowLock::new(Destination::whole(self.name()), None)];
             let _lock = timeout(LOCK_WAIT, Coordinator::lock(self.catalog()?, table)).await;
             self.check_exists()?;
-            self.snapshot_unless_locked(ttl_ms).ok_or_else(|| StoreError::lock_timeout().into())
+            self.read_unless_locked(&read).ok_or_else(|| StoreError::lock_timeout().into())
         })
     }
 }

@@ -176,6 +176,10 @@ impl FoundRows {
             for (key, extent) in keys {
                 rows.push(Found::new(store.read(copy, key)?, *extent, &mut bytes));
             }
+            // The rows may have a mixture of two schemas.
+            if !keys.is_empty() && table.shape() % 2 == 1 {
+                return Err(StoreError::WriteLocked(table.id()));
+            }
             found.push(Self { piece, clock, rows });
         }
         Ok(found)
