@@ -179,7 +179,7 @@ impl Streams {
         Ok(Self { portable, sessions: None, unopened, open: VecDeque::new() })
     }
 
-    /// Opens new snapshots. Those of strong partitions are all opened at one instant.
+    /// Opens new snapshots, at one instant for all partitions of a strong table.
     async fn open(table: &Arc<Table>, query: &Query) -> Result<Self, TableError> {
         let streams = Self::new(table, query)?;
         if streams.unopened.len() <= 1 || !table.is_transactional() {

@@ -43,7 +43,7 @@ impl<T> Table<T> {
     }
 
     /// Like [`size`](Self::size), but never cached. It counts one state of all partitions of a strong table, and briefly
-    /// locks them if they change meanwhile.
+    /// locks them if they change during the count.
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoQuorum`].

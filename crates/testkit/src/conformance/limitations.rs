@@ -197,7 +197,7 @@ pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Reads in rounds",
         reason: "A [join](joins.md) reads in rounds that depend on each other, so it cannot be planned as part of one\n\
-                 commit. It sees one state by itself. To write as well, use a transaction in Rust.",
+                 commit. To join and write atomically, use a transaction in Rust.",
         placements: &Placement::ALL,
         is_on_all_nodes: true,
         errors: &["ERR"],

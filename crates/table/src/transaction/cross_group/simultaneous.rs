@@ -151,7 +151,7 @@ impl<T, P: Fn() -> Result<PlannedReads<T>, TableError>> Retried for Simultaneous
     }
 }
 
-/// Runs the reads, and conflicts if one of their groups has applied a commit meanwhile.
+/// Runs the reads, and conflicts if one of their groups applies a commit during them.
 async fn read_unchanged<T>(catalog: &Catalog, homes: &Homes, run: Boxed<'static, T>) -> Result<T, Stop> {
     let before = catalog.clocks(homes).await.map_err(before_commit)?;
     let read = run.await?;
