@@ -46,6 +46,7 @@ struct Count<'o> {
 
 /// Refuses operations whose semantics an eventual table cannot guarantee, and values too large to replicate.
 pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
+    let op = op.unnamed();
     let relies_on_absence = matches!(
         op,
         Op::Put { when: When::Absent, .. } | Op::FieldPut { when: When::Absent, .. } | Op::Swap { .. }
@@ -172,6 +173,7 @@ impl EventualReplica {
         op: &Op<'_>,
         earlier: Option<usize>,
     ) -> Result<Before, StoreError> {
+        let op = op.unnamed();
         locked.table.check_shape(op)?;
         if replaces(op) && locked.table.copy.spec().kind != Kind::Bag {
             return Ok(Before { length: payload_bytes(op), ..Before::ANYTHING });
@@ -222,6 +224,7 @@ impl EventualReplica {
         before: Before,
     ) {
         let Ok(outcome) = outcome else { return };
+        let op = op.unnamed();
         locked.was_persistent = before.is_persistent;
         if let Some(at_ms) = before.ended_at {
             self.record_expiry(locked, at_ms);

@@ -216,7 +216,7 @@ impl<'a> DecodedEntry<'a> {
     pub(crate) fn is_bounded(&self, is_deferred_work_small: impl Fn() -> bool) -> bool {
         let is_simple = |op: &Op<'_>| {
             matches!(
-                op,
+                op.unnamed(),
                 Op::Get { .. }
                     | Op::Put { .. }
                     | Op::Delete { .. }

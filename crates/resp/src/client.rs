@@ -164,8 +164,16 @@ impl Client {
         }
     }
 
+    #[inline]
     fn perform(&mut self, found: Found, args: Args<'_>) -> Execution {
         let Some((place, command)) = found else { return Execution::Done(self.refuse_unknown(args)) };
+        if self.tracking.is_some() {
+            return self.perform_tracked(place, command, args);
+        }
+        self.perform_known(place, command, args)
+    }
+
+    fn perform_known(&mut self, place: usize, command: &'static Command, args: Args<'_>) -> Execution {
         self.last = (place, None);
         (self.refused, self.executor.proposed) = (false, false);
         if let Some(answer) = self.admit(command, args) {

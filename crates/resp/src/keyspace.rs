@@ -1,10 +1,9 @@
 //! Keyspace events: notifications of key changes, published on the same channels as in Redis.
 //!
 //! A node subscribes to all databases, wherever they are stored, and notifies its own subscribers of each commit's
-//! changes. An event therefore arrives once on each node, regardless of which node received the command. Events are
-//! named after the change, not the command: every new string value is `set`. Where events may be missing, for
-//! example after a move, an empty message is published on `__keyevent@N__:lagged`. A subscription that starts after
-//! events were enabled, as that of a remote database always does, begins with this message.
+//! changes. An event therefore arrives once on each node, regardless of which node received the command. Where events
+//! may be missing, for example after a move, an empty message is published on `__keyevent@N__:lagged`. A subscription
+//! that starts after events were enabled, as that of a remote database always does, begins with this message.
 
 mod classes;
 mod naming;
@@ -104,14 +103,12 @@ impl Host {
         if matches!(event, Event::Lagged) {
             self.channels().deliver(Kind::Channel, format!("__keyevent@{database}__:lagged").as_bytes(), b"");
         }
-        let Event::Key { key, change, .. } = event else {
+        let Event::Key { key, events: of_key, .. } = event else {
             // Redis also sends no notification when a database is flushed or swapped.
             return;
         };
-        naming::each(*change, |class, name| {
-            if !events.has(class) {
-                return;
-            }
+        let named = of_key.iter().copied().map(naming::class_and_name);
+        for (_, name) in named.filter(|(class, _)| events.has(*class)) {
             let publish = |kind: &str, of: &[u8], text: &[u8]| {
                 let channel = [format!("__{kind}@{database}__:").as_bytes(), of].concat();
                 self.channels().deliver(Kind::Channel, &channel, text);
@@ -122,7 +119,7 @@ impl Host {
             if events.has(Class::KeyeventChannel) {
                 publish("keyevent", name.as_bytes(), key);
             }
-        });
+        }
     }
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod reply;
 pub(crate) mod run;
 pub(crate) mod sequence;
 pub(crate) mod sharing;
+pub(crate) mod used_keys;
 pub(crate) mod workspace;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -2,10 +2,12 @@
 //!
 //! Invariants:
 //! - A client is registered for a key before it reads the key, and while the node subscribes to the key's database.
+//!   A script's undeclared keys are registered later, and invalidated at once if they have changed since its start.
 //! - Wherever a change may have been missed, clients are told to drop their whole cache. An unnecessary invalidation is
 //!   always safe.
 
 mod changes;
+mod history;
 mod own_writes;
 mod readers;
 
@@ -18,6 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use changes::run_invalidator;
+use history::History;
+pub(crate) use history::Moment;
 pub(crate) use own_writes::OwnWrite;
 use own_writes::OwnWrites;
 use readers::Readers;
@@ -71,6 +75,7 @@ struct State {
     /// The clients with `NOLOOP`.
     no_loop: BTreeSet<u64>,
     readers: Readers,
+    history: History,
     /// The databases that have a subscription.
     followed: BTreeSet<usize>,
     /// The subscriptions that the invalidator has not taken yet.
@@ -139,12 +144,29 @@ impl Host {
             .for_each(|database| self.follow_changes(&mut state, database));
     }
 
-    /// Registers a client for the next change of a key.
-    pub(crate) fn track_key(&self, client: u64, database: usize, key: &[u8]) {
+    /// Reports the changes of a database to a client from now on.
+    fn use_database(&self, state: &mut State, client: u64, database: usize) {
+        if let Some(tracking) = state.clients.get_mut(&client) {
+            tracking.uses[database] = true;
+            self.follow_changes(state, database);
+        }
+    }
+
+    /// Call this before a client's script runs on a database, and pass the result to [`Self::track_key`].
+    pub(crate) fn track_script(&self, client: u64, database: usize) -> Moment {
         let state = &mut *self.tracker.state.lock();
-        let Some(tracking) = state.clients.get_mut(&client) else { return };
-        tracking.uses[database] = true;
-        self.follow_changes(state, database);
+        self.use_database(state, client, database);
+        state.history.start()
+    }
+
+    /// Registers a client for the next change of a key. A key that was read earlier needs a moment before that read.
+    pub(crate) fn track_key(&self, client: u64, database: usize, key: &[u8], since: Option<Moment>) {
+        let state = &mut *self.tracker.state.lock();
+        self.use_database(state, client, database);
+        let Some(tracking) = state.clients.get(&client) else { return };
+        if since.is_some_and(|since| state.history.has_changed(database, key, since)) {
+            return self.send_invalidation(tracking, Some(key));
+        }
         state.readers.add(database, key, client, |id| state.clients.contains_key(id));
         while let Some((key, readers)) = state.readers.take_excess(self.bounds().max_memory) {
             readers
@@ -183,6 +205,7 @@ impl Host {
 
     fn invalidate_key(&self, database: usize, key: &[u8]) {
         let state = &mut *self.tracker.state.lock();
+        state.history.record_change(database, key);
         let mut is_writer =
             |id: &u64| state.clients.get_mut(id).is_some_and(|of| of.own_writes.withholds(database, key));
         let writers: Vec<u64> = state.no_loop.iter().copied().filter(|id| is_writer(id)).collect();
@@ -197,6 +220,7 @@ impl Host {
     }
 
     fn invalidate_database(&self, state: &mut State, database: usize) {
+        state.history.record_gap(database);
         for client in state.clients.values_mut().filter(|client| client.uses[database]) {
             client.own_writes.reset();
             self.send_invalidation(client, None);

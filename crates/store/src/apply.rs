@@ -14,6 +14,7 @@ use crate::row_slot::RowSlot;
 
 /// Applies one operation on one key.
 pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpError> {
+    let op = op.unnamed();
     // A read must not delete an expired row, or replicas would diverge: whether a read holds the write lock
     // depends on each replica's shard layout.
     if op.is_read() {
@@ -59,8 +60,8 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
         Op::ChangeFieldExpiry { step, .. } => hash::apply::change_expiry(slot, step),
         Op::Assemble { length, .. } => assemble(slot, *length),
-        // `Get` is handled above. Whole-table operations are handled by the commit code.
-        Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
+        // `Get` and `Named` are handled above. Whole-table operations are handled by the commit code.
+        Op::Get { .. } | Op::Named { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }
 }
 

@@ -156,6 +156,12 @@ impl BitStep {
         }
     }
 
+    /// Whether the step would change its field in a string.
+    pub(crate) fn changes(&self, body: &[u8]) -> bool {
+        let old = self.field.read(body);
+        self.field.is_valid() && self.next(old).is_some_and(|new| new != old)
+    }
+
     /// Runs the step on a string that is long enough. Returns `None` on overflow with `Overflow::Fail`.
     pub(crate) fn run(&self, body: &mut [u8]) -> Option<i64> {
         let old = self.field.read(body);

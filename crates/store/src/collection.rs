@@ -26,7 +26,7 @@ use formats::Formats;
 pub use formats::bytes_of_term;
 pub use hash::Hash;
 use hash::formats::ExpiringImage;
-pub use list::{End, List, ListEdit, positions};
+pub use list::{End, List, positions};
 pub use sequence::Sequence;
 pub use set::Set;
 pub use sorted_set::{LexBound, ScoreBound, SortedSet, Span};

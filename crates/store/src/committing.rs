@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit, TableOp};
 use crate::copy::TableReplica;
 use crate::disc_only::{DiscOnlyRows, LoadedKey};
@@ -456,10 +455,11 @@ impl LockSet<'_, '_> {
             return Ok(self.clear(location.copy, context, cleared));
         };
         let at = HashedKey { hash: location.hash, key };
-        let reporting = if context.report_all { Reporting::Rows } else { copy.reporting() };
+        let reporting =
+            if context.report_all { copy.reporting().union(Reporting::Rows) } else { copy.reporting() };
         let indexes = self.indexes.get_mut(location.copy).map(|all| &mut **all).unwrap_or_default();
         match self.shards.get_mut(location.copy, location.shard) {
-            Some(shard) => apply(&mut RowGuard { copy, shard, indexes, at, context, reporting }, &op.op),
+            Some(shard) => RowGuard { copy, shard, indexes, at, context, reporting }.apply(&op.op),
             // The shard is only read-locked, so the operation is a read.
             None => Ok(self.read(op, location, context.now_ms)),
         }

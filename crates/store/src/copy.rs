@@ -291,11 +291,7 @@ impl TableReplica {
     #[must_use]
     #[inline]
     pub fn reporting(&self) -> Reporting {
-        match self.reporting.load(Ordering::SeqCst) {
-            0 => Reporting::Off,
-            1 => Reporting::Keys,
-            _ => Reporting::Rows,
-        }
+        Reporting::from_bits(self.reporting.load(Ordering::SeqCst))
     }
 
     /// Returns the indexes that are fully built.

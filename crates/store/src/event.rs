@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::key_change::KeyChange;
+use crate::key_event::KeyEvents;
 use crate::row::Row;
 
 /// A table's ID, which is unique on its node. A group repeats an ID only for a database, or after 2¹⁹ tables.
@@ -24,15 +24,47 @@ pub enum Cause {
     Clear,
 }
 
-/// How much commits report about the changes of a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The forms in which commits report the changes of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reporting {
-    /// Nothing.
-    Off,
-    /// A change of a row may be reported as [`Change::Key`].
-    Keys,
-    /// Every change has its rows or fields. A write then copies a string instead of changing it in place.
-    Rows,
+    /// None.
+    Off = 0,
+    /// [`Change::Key`].
+    Keys = 1,
+    /// [`Change::Row`] and [`Change::Fields`]. A write then copies a string instead of changing it in place.
+    Rows = 2,
+    /// Both forms.
+    All = 3,
+}
+
+impl Reporting {
+    #[inline]
+    pub(crate) fn from_bits(bits: u8) -> Self {
+        match bits {
+            0 => Self::Off,
+            1 => Self::Keys,
+            2 => Self::Rows,
+            _ => Self::All,
+        }
+    }
+
+    /// The forms that either of the two has.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self::from_bits(self as u8 | other as u8)
+    }
+
+    /// Whether the events of keys are reported.
+    #[must_use]
+    #[inline]
+    pub fn has_keys(self) -> bool {
+        matches!(self, Self::Keys | Self::All)
+    }
+
+    #[inline]
+    pub(crate) fn has_rows(self) -> bool {
+        matches!(self, Self::Rows | Self::All)
+    }
 }
 
 /// A field of a hash and its new value, or `None` if it was removed.
@@ -62,14 +94,14 @@ pub enum Change {
         /// The fields.
         fields: Vec<FieldChange>,
     },
-    /// A row changed in a table that reports only keys.
+    /// A key was written or has expired.
     Key {
         /// Its table.
         table: TableId,
         /// Its key.
         key: Box<[u8]>,
-        /// The kind of change.
-        change: KeyChange,
+        /// The events.
+        events: KeyEvents,
     },
     /// The rows of two tables were swapped.
     Swapped {

@@ -102,7 +102,7 @@ impl Journal {
                 && !op.op.is_read()
             {
                 durability = Some(strictest(durability, own));
-                ops.push(OpRef { table: op.table, op: &op.op });
+                ops.push(OpRef { table: op.table, op: op.op.unnamed() });
                 kept.push(copy);
                 let other = op.op.other_table().and_then(|id| all.iter().find(|copy| copy.id() == id));
                 kept.extend(other.copied());
@@ -124,7 +124,7 @@ impl Journal {
         op: &Op<'_>,
     ) -> Result<Option<PendingEntry<'j>>, StoreError> {
         let Some(durability) = copy.disc() else { return Ok(None) };
-        let ops = vec![OpRef { table: copy.id(), op }];
+        let ops = vec![OpRef { table: copy.id(), op: op.unnamed() }];
         let purpose = purpose_of([op]);
         self.reserve(SmallVec::from([copy]), &EntryRef::Commit { time_ms, ops }, durability, purpose)
             .map(Some)
@@ -251,7 +251,7 @@ fn strictest(known: Option<Durability>, own: Durability) -> Durability {
 /// use. Expiry and eviction count as writes, because they are unbounded and would use up the space reserved
 /// for explicit deletions.
 pub fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
-    let purpose = |op: &Op<'_>| match op {
+    let purpose = |op: &Op<'_>| match op.unnamed() {
         Op::Clear => Purpose::Clear,
         Op::Delete { cause: Cause::Delete, .. } => Purpose::Delete,
         _ if op.only_removes() => Purpose::Delete,

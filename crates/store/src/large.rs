@@ -31,7 +31,7 @@ impl LargeRows {
     pub(crate) fn build<'o>(ops: impl Iterator<Item = (Kind, &'o Op<'o>)>) -> Option<Box<Self>> {
         let mut large = None;
         for (kind, op) in ops {
-            if let Op::Put { key, body, expiry, when: When::Always | When::KeepsFields, .. } = op
+            if let Op::Put { key, body, expiry, when: When::Always | When::KeepsFields, .. } = op.unnamed()
                 && body.len() >= LARGE
                 && kind != Kind::Bag
             {

@@ -4,6 +4,7 @@
 //! replica, because it does not depend on a clock, a random source or hash order. Values that do (a TTL, a
 //! random member, a transformed record) are computed beforehand and stored in the operation.
 
+mod named;
 mod owned;
 
 use std::borrow::Cow;
@@ -15,6 +16,7 @@ use crate::bits::BitStep;
 use crate::collection::{Collection, StreamId};
 use crate::encoding;
 use crate::event::{Cause, TableId};
+use crate::key_event::KeyEvent;
 use crate::row::Row;
 
 pub use crate::collection::hash::step::FieldExpiryStep;
@@ -322,9 +324,25 @@ pub enum Op<'a> {
         /// The operation on the fields.
         step: FieldExpiryStep<'a>,
     },
+    /// A write to one key whose event does not follow from its operation, such as those of `RENAME`. It has the effect
+    /// and the outcome of `op`. Needs format level 19.
+    Named {
+        /// The event that replaces the usual ones.
+        event: Option<KeyEvent>,
+        /// The write, which is not `Named` itself.
+        #[serde(borrow, deserialize_with = "named::deserialize")]
+        op: Box<Op<'a>>,
+    },
 }
 
 impl Op<'_> {
+    /// The operation without the name of its event.
+    #[must_use]
+    #[inline]
+    pub fn unnamed(&self) -> &Self {
+        if let Self::Named { op, .. } = self { op } else { self }
+    }
+
     /// The key; `None` for an operation on the whole table.
     #[must_use]
     pub fn key(&self) -> Option<&[u8]> {
@@ -352,6 +370,7 @@ impl Op<'_> {
             | Self::ChangeSet { key, .. }
             | Self::ChangeSortedSet { key, .. }
             | Self::ChangeStream { key, .. } => Some(key),
+            Self::Named { op, .. } => op.key(),
             Self::Clear | Self::Count | Self::Swap { .. } => None,
         }
     }

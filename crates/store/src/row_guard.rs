@@ -6,14 +6,16 @@ use std::sync::Arc;
 use parking_lot::RwLockWriteGuard;
 use smallvec::SmallVec;
 
+use crate::apply::apply;
 use crate::collection::Collection;
 use crate::copy::TableReplica;
 use crate::event::{Cause, Change, FieldChange, Reporting};
 use crate::index::{self, Index};
-use crate::key_change::{Edit, KeyChange, Outline};
+use crate::key_event::KeyEvents;
+use crate::key_event::naming::{self, Outline, Write};
 use crate::kind::Kind;
 use crate::large::{self, LargeRows};
-use crate::op::Op;
+use crate::op::{Op, OpError, Outcome};
 use crate::row::Row;
 use crate::row_slot::RowSlot;
 use crate::rows::HashedKey;
@@ -77,8 +79,8 @@ impl RowSlot for RowGuard<'_, '_> {
         self.context.now_ms
     }
 
-    fn is_subscribed(&self) -> bool {
-        self.reporting != Reporting::Off
+    fn reports_rows(&self) -> bool {
+        self.reporting.has_rows()
     }
 
     fn record_access(&self, row: &Row) {
@@ -110,7 +112,7 @@ impl RowSlot for RowGuard<'_, '_> {
     /// Whether a write can skip reading the old row: the table is not a bag and has no indexes or
     /// subscribers.
     fn is_plain_set(&self) -> bool {
-        self.copy.spec().kind != Kind::Bag && !self.is_subscribed() && self.indexes.is_empty()
+        self.copy.spec().kind != Kind::Bag && self.reporting == Reporting::Off && self.indexes.is_empty()
     }
 
     fn row(&self) -> Option<&Row> {
@@ -126,12 +128,6 @@ impl RowSlot for RowGuard<'_, '_> {
         let seen_up_to = self.context.keeping.map_or(0, |keeping| keeping.seen_up_to);
         let row = self.shard.rows.rows.get_mut(self.at)?;
         (row.version() > seen_up_to && row.expires_at().is_none()).then_some(row)
-    }
-
-    fn report_altered(&mut self) {
-        if self.is_subscribed() {
-            self.report_key(KeyChange::Edited(Edit::Bytes));
-        }
     }
 
     /// Writes a byte value, in place if possible. That avoids allocating a row and touching a cold cache
@@ -151,7 +147,6 @@ impl RowSlot for RowGuard<'_, '_> {
             if copy.is_bounded() {
                 row.record_read();
             }
-            self.report_altered();
         } else {
             let old = self.put(Row::bytes(version, expires_at, self.at.key, body));
             self.free(old);
@@ -172,7 +167,7 @@ impl RowSlot for RowGuard<'_, '_> {
     }
 
     fn put(&mut self, row: Row) -> Option<Row> {
-        let watched = (self.is_subscribed() || !self.indexes.is_empty()).then(|| row.clone());
+        let watched = self.needs_rows().then(|| row.clone());
         let before = self.shard.bytes();
         let old = self.shard.put(self.at, row, self.context.keeping);
         self.count(i64::from(old.is_none()), before);
@@ -200,20 +195,13 @@ impl RowSlot for RowGuard<'_, '_> {
         change: impl FnOnce(&mut Collection) -> R,
         fields: impl FnOnce() -> Vec<FieldChange>,
     ) -> R {
-        let reports_keys = self.reporting == Reporting::Keys;
-        let existed = reports_keys && self.row().is_some();
-        let (mut is_hash, mut edit) = (false, None);
+        let mut is_hash = false;
         let result = self.edit_collection(empty, |value| {
-            let before = existed.then(|| Outline::of(value));
-            let result = change(value);
             is_hash = matches!(value, Collection::Hash(_));
-            edit = if reports_keys { KeyChange::of_edit(before, value) } else { None };
-            result
+            change(value)
         });
-        if is_hash && self.is_subscribed() {
+        if is_hash && self.reports_rows() {
             self.report_fields(fields());
-        } else if let Some(edit) = edit {
-            self.report_key(edit);
         }
         result
     }
@@ -226,15 +214,37 @@ impl RowSlot for RowGuard<'_, '_> {
     where
         F: FnOnce(&mut Collection) -> R,
     {
-        if self.is_subscribed() { Err(change) } else { self.edit_in_place(is_wanted, change) }
+        self.edit_in_place(is_wanted, change)
     }
 }
 
 impl RowGuard<'_, '_> {
+    /// Applies an operation, and reports its events if the table has subscribers of keys.
+    #[inline]
+    pub(crate) fn apply(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
+        if self.reporting.has_keys() && !op.is_read() { self.apply_with_events(op) } else { apply(self, op) }
+    }
+
+    #[cold]
+    fn apply_with_events(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
+        let now_ms = self.context.now_ms;
+        // Every write first removes an expired row, even if it then fails.
+        let expired =
+            self.row().filter(|row| row.is_expired(now_ms)).map(|row| naming::of_expired(row, now_ms));
+        let before = Outline::of(self.row().filter(|_| expired.is_none()), op, now_ms);
+        self.report_key(expired);
+        let outcome = apply(self, op)?;
+        let row = self.row();
+        let events =
+            Write { op, outcome: &outcome, before, after: Outline::of(row, op, now_ms), row }.events();
+        self.report_key(events);
+        Ok(outcome)
+    }
+
     /// Whether an index or a subscriber needs the row before and after each change.
     #[inline]
     fn needs_rows(&self) -> bool {
-        self.reporting == Reporting::Rows || !self.indexes.is_empty()
+        self.reports_rows() || !self.indexes.is_empty()
     }
 
     /// Modifies the row's collection, and reports the change if subscribers need it as whole rows.
@@ -243,7 +253,7 @@ impl RowGuard<'_, '_> {
         empty: impl FnOnce() -> Collection,
         change: impl FnOnce(&mut Collection) -> R,
     ) -> R {
-        let reports_rows = self.reporting == Reporting::Rows;
+        let reports_rows = self.reports_rows();
         let change = match self.edit_in_place(|_| true, change) {
             Ok(result) => return result,
             Err(change) => change,
@@ -318,13 +328,9 @@ impl RowGuard<'_, '_> {
     }
 
     fn report(&mut self, cause: Cause, old: Option<&Row>, new: Option<Row>) {
-        if self.reporting == Reporting::Rows {
+        if self.reports_rows() {
             let table = self.copy.id();
             self.context.changes.push(Change::Row { table, cause, old: old.cloned(), new });
-        } else if self.reporting == Reporting::Keys
-            && let Some((_, change)) = KeyChange::of_rows(cause, old, new.as_ref())
-        {
-            self.report_key(change);
         }
     }
 
@@ -333,14 +339,12 @@ impl RowGuard<'_, '_> {
         if fields.is_empty() {
             return;
         }
-        if self.reporting == Reporting::Keys {
-            return self.report_key(KeyChange::of_fields(&fields));
-        }
         self.context.changes.push(Change::Fields { table: self.copy.id(), key: self.at.key.into(), fields });
     }
 
-    #[cold]
-    fn report_key(&mut self, change: KeyChange) {
-        self.context.changes.push(Change::Key { table: self.copy.id(), key: self.at.key.into(), change });
+    fn report_key(&mut self, events: Option<KeyEvents>) {
+        if let Some(events) = events {
+            self.context.changes.push(Change::Key { table: self.copy.id(), key: self.at.key.into(), events });
+        }
     }
 }

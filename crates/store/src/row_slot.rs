@@ -24,7 +24,7 @@ pub(crate) trait RowSlot {
     /// The row, even if it has expired.
     fn row(&self) -> Option<&Row>;
 
-    /// The row, if its bytes may be changed in place. A change must be followed by [`Self::report_altered`].
+    /// The row, if its bytes may be changed in place.
     fn row_in_place(&mut self) -> Option<&mut Row>;
 
     /// Writes a row and returns the one that it replaces.
@@ -45,7 +45,7 @@ pub(crate) trait RowSlot {
         fields: impl FnOnce() -> Vec<FieldChange>,
     ) -> R;
 
-    /// Changes the row's collection in place if `is_wanted` accepts it, that is possible, and changes are not
+    /// Changes the row's collection in place if `is_wanted` accepts it, that is possible, and rows are not
     /// reported. Otherwise returns `change` unused.
     fn change_in_place<R, F>(
         &mut self,
@@ -63,8 +63,8 @@ pub(crate) trait RowSlot {
         self.kind() != Kind::Bag
     }
 
-    /// Whether changes are reported.
-    fn is_subscribed(&self) -> bool {
+    /// Whether changes are reported with their rows and fields.
+    fn reports_rows(&self) -> bool {
         false
     }
 
@@ -81,15 +81,8 @@ pub(crate) trait RowSlot {
     /// that is not possible; the caller then writes the whole value.
     fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
         let version = self.version();
-        let is_altered = self.row_in_place().is_some_and(|row| row.alter(version, change));
-        if is_altered {
-            self.report_altered();
-        }
-        is_altered
+        self.row_in_place().is_some_and(|row| row.alter(version, change))
     }
-
-    /// Reports that the row's bytes were changed in place.
-    fn report_altered(&mut self) {}
 
     /// Writes a value of plain bytes.
     fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use mnemon_platform::{ByteQuota, ByteShare};
 use mnemon_store::event::FieldChange;
 use mnemon_store::{
-    Batch, Cause, Change, Collection, KeyChange, Replica, Reporting, Row, Sink, Synced, TableId,
+    Batch, Cause, Change, Collection, KeyEvent, KeyEvents, Replica, Reporting, Row, Sink, Synced, TableId,
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -50,6 +50,15 @@ impl Detail {
     pub(crate) fn reporting(self) -> Reporting {
         if self == Self::Keys { Reporting::Keys } else { Reporting::Rows }
     }
+
+    /// Whether a change is in the form that this detail uses. A table may report each write in both forms.
+    fn uses(self, change: &Change) -> bool {
+        match change {
+            Change::Key { .. } => self == Self::Keys,
+            Change::Row { .. } | Change::Fields { .. } => self != Self::Keys,
+            _ => true,
+        }
+    }
 }
 
 /// One change of a table.
@@ -82,8 +91,8 @@ pub enum Event {
         clock: u64,
         /// The key.
         key: Box<[u8]>,
-        /// The kind of change.
-        change: KeyChange,
+        /// The events, which may be none.
+        events: KeyEvents,
     },
     /// The table was cleared.
     Cleared {
@@ -96,21 +105,19 @@ pub enum Event {
 }
 
 impl Event {
-    /// Converts an event with all its rows to the form of a subscription.
+    /// Converts an event to the form of a subscription. Below format level 19, other nodes send rows instead of keys.
     pub(crate) fn with_detail(self, detail: Detail) -> Option<Self> {
         Some(match (self, detail) {
             (Self::Row { clock, cause, old, new }, Detail::Keys) => {
-                let (key, change) = KeyChange::of_rows(cause, old.as_ref(), new.as_ref())?;
-                Self::Key { clock, key: key.into(), change }
+                let key = new.as_ref().or(old.as_ref())?.key().into();
+                Self::Key { clock, key, events: KeyEvent::of_rows(cause, old.as_ref(), new.as_ref()) }
             }
             (Self::Fields { clock, key, fields }, Detail::Keys) => {
-                Self::Key { clock, key, change: KeyChange::of_fields(&fields) }
+                Self::Key { clock, key, events: KeyEvent::of_fields(&fields) }
             }
             (Self::Row { clock, cause, new: new @ Some(_), .. }, Detail::Simple) => {
                 Self::Row { clock, cause, old: None, new }
             }
-            // The replica did not report rows yet.
-            (Self::Key { .. }, Detail::Simple | Detail::Detailed) => Self::Lagged,
             (event, _) => event,
         })
     }
@@ -337,7 +344,7 @@ impl Feed {
             return Reporting::Off;
         };
         of_table.retain(|subscriber| !subscriber.queue.is_closed());
-        of_table.iter().map(|subscriber| subscriber.detail.reporting()).max().unwrap_or(Reporting::Off)
+        of_table.iter().map(|subscriber| subscriber.detail.reporting()).fold(Reporting::Off, Reporting::union)
     }
 }
 
@@ -368,11 +375,15 @@ impl Subscriber {
     /// Sends the batch's events for `table`. Returns `false` if the subscriber has closed.
     fn send(&mut self, table: TableId, batch: &Batch) -> bool {
         let (mut events, mut bytes) = (Vec::new(), 0);
-        for change in batch.changes.iter().filter(|change| change.concerns(table)) {
+        for change in batch.changes.iter().filter(|change| change.concerns(table) && self.detail.uses(change))
+        {
             if let Some(event) = event(change, batch.clock).with_detail(self.detail) {
                 bytes += event.bytes().min(bag_edit_bytes(change).unwrap_or(usize::MAX));
                 events.push(event);
             }
+        }
+        if events.is_empty() {
+            return true;
         }
         let Some((share, place)) = self.quota.try_take(bytes).zip(self.queue.try_reserve().ok()) else {
             self.report_gap();
@@ -391,7 +402,7 @@ fn event(change: &Change, clock: u64) -> Event {
         Change::Row { cause, old, new, .. } => {
             Event::Row { clock, cause: *cause, old: old.clone(), new: new.clone() }
         }
-        Change::Key { key, change, .. } => Event::Key { clock, key: key.clone(), change: *change },
+        Change::Key { key, events, .. } => Event::Key { clock, key: key.clone(), events: events.clone() },
         Change::Fields { key, fields, .. } => {
             Event::Fields { clock, key: key.clone(), fields: fields.clone() }
         }
@@ -575,7 +586,10 @@ mod tests {
         let mut simple = table.subscribe(Detail::Simple, None).unwrap();
         table.write(record(1, 1).as_ref()).await.unwrap();
         assert_eq!(cause_of(simple.try_recv()), Some(Cause::Write));
-        assert!(matches!(keys.try_recv(), Some(Event::Key { change: KeyChange::Created(_), .. })));
+        assert!(
+            matches!(keys.try_recv(), Some(Event::Key { events, .. }) if events[..] == [KeyEvent::New, KeyEvent::Set])
+        );
+        assert!(simple.try_recv().is_none() && keys.try_recv().is_none());
         drop(simple);
         rows.prune_subscribers();
         assert_eq!(rows.copy().reporting(), Reporting::Keys);

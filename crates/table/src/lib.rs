@@ -63,6 +63,7 @@ pub use key_queue::QueuePlace;
 pub use local::hash_scan::{HashScanPage, State};
 pub use local::reading::KeyRange;
 pub use local::{LocalTable, PendingOp, Submitted};
+pub use mnemon_control::FormatLevel;
 pub use object::Object;
 pub use prepared::Prepared;
 pub use protection::is_protected;

@@ -136,7 +136,8 @@ impl Router {
     }
 
     /// Whether this node is standalone, or its cluster has reached a format level.
-    pub(crate) fn has_level(&self, level: FormatLevel) -> bool {
+    #[must_use]
+    pub fn has_level(&self, level: FormatLevel) -> bool {
         if self.level.load(Ordering::Relaxed) >= level.0 {
             return true;
         }

@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
+use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
 use mnemon_store::memory::MemoryBudget;
 use mnemon_store::{
-    CommitResult, Durability, Expiry, Replica, SchemaChange, Snapshot, Store, StoreError, TableId,
-    TableReplica,
+    CommitResult, Durability, Expiry, KeyEvent, Op, Replica, SchemaChange, Snapshot, Store, StoreError,
+    TableId, TableReplica,
 };
 use mnemon_term::key::KeyBytes;
 use mnemon_term::{RecordRef, Term, TermRef};
@@ -223,6 +224,19 @@ impl TableVersion {
     #[inline]
     pub fn is_database(&self) -> bool {
         self.is_database
+    }
+
+    /// Makes a write to this table report `event` instead of its usual events. The write stays as it is below format level 19,
+    /// and on a local table without subscribers of keys.
+    #[must_use]
+    pub fn with_event<'a>(&self, event: impl Into<Option<KeyEvent>>, op: Op<'a>) -> Op<'a> {
+        let is_observed =
+            self.id().is_shared() || self.here().is_none_or(|rows| rows.copy().reporting().has_keys());
+        if is_observed && self.router.has_level(FormatLevel::SAFE_DEFAULTS) {
+            Op::Named { event: event.into(), op: Box::new(op) }
+        } else {
+            op
+        }
     }
 
     /// The table's name.

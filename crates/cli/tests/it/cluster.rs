@@ -273,7 +273,7 @@ fn replicating_a_database_never_hides_local_rows() {
     (0..300).for_each(|_| ask::<()>(&mut one, &["INCR", "before"]).unwrap());
     ask::<()>(&mut one, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).unwrap();
     let mut events = TimedClient::connect(cluster.node(0).address()).unwrap();
-    ask::<()>(&mut events, &["SUBSCRIBE", "__keyevent@0__:set"]).unwrap();
+    ask::<()>(&mut events, &["SUBSCRIBE", "__keyevent@0__:incrby"]).unwrap();
     ask::<()>(&mut one, &["T.PLACE", "db0", "COPIES", "all"]).unwrap();
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
     assert_eq!(ask::<i64>(&mut other, &["INCR", "visits"]).unwrap(), 1);

@@ -241,6 +241,10 @@ impl Client {
     /// Runs a command while earlier commits are in flight. Returns `None` if it must wait for them.
     pub(crate) fn execute_pipelined(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
+        if let Some(script) = self.script_with_keys(command, args) {
+            let execution = self.execute_pipelined(found, script.as_args())?;
+            return Some(self.register_script_keys(execution));
+        }
         let exclusive = self.pipeline.stretch.as_ref().filter(|stretch| stretch.is_exclusive());
         let is_pipelined = matches!(command.run, Run::Data(_)) || exclusive.is_some();
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !is_pipelined {

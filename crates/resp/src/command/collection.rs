@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_store::collection::CollectionType;
-use mnemon_store::{Expiry, Op, OpError, Outcome, Row};
+use mnemon_store::{Expiry, KeyEvent, Op, OpError, Outcome, Row};
 use mnemon_table::Table;
 
 use crate::answer::{Answer, Elements};
@@ -134,8 +134,13 @@ pub(super) fn finish_written(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>
 
 /// Operations that store a collection at a key (or delete the key if it is empty) and read back its size. See
 /// [`finish_written`].
-pub(super) fn written<T: CollectionType>(key: &[u8], collection: T) -> Vec<Op<'_>> {
+pub(super) fn written<'a, T: CollectionType>(
+    table: &Table,
+    event: KeyEvent,
+    key: &'a [u8],
+    collection: T,
+) -> Vec<Op<'a>> {
     let collection = Arc::new(collection.into_collection());
     let put = Op::PutCollection { key: key.into(), collection, expiry: Expiry::Never };
-    vec![put, Op::Get { key: key.into() }]
+    vec![table.with_event(event, put), Op::Get { key: key.into() }]
 }

@@ -9,6 +9,7 @@ use crate::command::table_schema::SchemaFuture;
 use crate::executor::{Execution, Executor};
 use crate::host::Host;
 use crate::protocol::Args;
+use crate::script::used_keys::key_count_text;
 use crate::script::workspace::Workspace;
 
 /// Flags of commands, in the order in which `COMMAND` lists them.
@@ -249,7 +250,9 @@ impl Command {
         let movable = match self.movable {
             MovableKeys::None => 0..0,
             MovableKeys::Counted(at) => {
-                let count = integer(arg(args, at)).and_then(|count| usize::try_from(count).ok());
+                let text =
+                    if matches!(self.run, Run::Script(_)) { key_count_text(args) } else { arg(args, at) };
+                let count = integer(text).and_then(|count| usize::try_from(count).ok());
                 let first = at + 1;
                 first..first.saturating_add(count.unwrap_or(0)).min(args.len().max(first))
             }

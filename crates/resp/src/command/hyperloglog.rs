@@ -8,7 +8,7 @@ mod hashing;
 mod sketch;
 
 use mnemon_store::bits::{BitAction, BitField, BitStep, Overflow};
-use mnemon_store::{Expiry, Op, Row, When};
+use mnemon_store::{Expiry, KeyEvent, Op, Row, When};
 
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -94,7 +94,7 @@ fn add(workspace: &mut Workspace<'_>, key: &[u8], elements: Args<'_>) -> Result<
     if has_changed {
         let body = sketch.encode();
         let patched = row.as_ref().and_then(|row| patch(key, row.body(), &body));
-        workspace.write(patched.unwrap_or_else(|| put(key, body)))?;
+        workspace.write(KeyEvent::Pfadd, patched.unwrap_or_else(|| put(key, body)))?;
     }
     Ok(has_changed)
 }
@@ -127,5 +127,5 @@ pub(super) fn pfmerge(workspace: &mut Workspace<'_>, args: Args<'_>) -> Answer {
 fn merge(workspace: &mut Workspace<'_>, keys: Args<'_>) -> Result<(), Answer> {
     let rows = keys.iter().map(|key| workspace.read(key)).collect::<Result<Vec<_>, _>>()?;
     let body = union_of(&rows)?.encode();
-    workspace.write(put(arg(keys, 0), body))
+    workspace.write(KeyEvent::Pfadd, put(arg(keys, 0), body))
 }

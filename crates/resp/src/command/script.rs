@@ -17,6 +17,7 @@ use crate::script::CachedScript;
 use crate::script::run::{Work, refused};
 use crate::script::sequence::is_sequence;
 use crate::script::sharing::Change;
+use crate::script::used_keys::key_count_text;
 
 /// The subcommands of `SCRIPT`.
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
@@ -75,7 +76,7 @@ pub(crate) fn unknown_script() -> Answer {
 /// # Errors
 /// Returns the error reply for the client.
 pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
-    let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
+    let keys = integer(key_count_text(args)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;
     if keys > args.len() - 3 {
         return Err(Answer::error("ERR Number of keys can't be greater than number of args"));

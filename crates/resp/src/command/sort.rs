@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use mnemon_store::collection::{End, Hash, List};
-use mnemon_store::{Cause, Collection, Expiry, Op, Row};
+use mnemon_store::{Collection, Expiry, KeyEvent, Op, Row};
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
@@ -227,12 +227,11 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     for value in &found {
         list.push(End::Last, value.as_ref().map_or(&[], |value| value.as_slice()));
     }
-    let op = if list.is_empty() {
-        Op::Delete { key: store.into(), cause: Cause::Delete, version: 0 }
-    } else {
-        let collection = Arc::new(Collection::List(list));
-        Op::PutCollection { key: store.into(), collection, expiry: Expiry::Never }
-    };
-    workspace.write(op)?;
+    // An empty list deletes the key.
+    let collection = Arc::new(Collection::List(list));
+    workspace.write(
+        KeyEvent::Sortstore,
+        Op::PutCollection { key: store.into(), collection, expiry: Expiry::Never },
+    )?;
     Ok(number(found.len()))
 }

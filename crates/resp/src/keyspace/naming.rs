@@ -1,60 +1,72 @@
-//! Maps the changes of keys to Redis's event names.
+//! The classes and names of Redis's keyspace events.
 
-use mnemon_store::collection::{End, ListEdit};
-use mnemon_store::{Cause, Edit, KeyChange};
+use mnemon_store::KeyEvent;
 
 use super::Class;
 
-/// Calls `notify` with the class and name of each notification for a change.
-pub(super) fn each(change: KeyChange, mut notify: impl FnMut(Class, &'static str)) {
-    match change {
-        KeyChange::Created(edit) => {
-            notify(Class::New, "new");
-            each_of_edit(edit, notify);
-        }
-        KeyChange::Edited(edit) => each_of_edit(edit, notify),
-        KeyChange::Removed(Cause::Expired) => notify(Class::Expired, "expired"),
-        KeyChange::Removed(Cause::Evicted) => notify(Class::Evicted, "evicted"),
-        KeyChange::Removed(_) => notify(Class::Generic, "del"),
-        KeyChange::ExpirySet => notify(Class::Generic, "expire"),
-        KeyChange::ExpiryRemoved => notify(Class::Generic, "persist"),
-    }
-}
-
-fn each_of_edit(edit: Edit, mut notify: impl FnMut(Class, &'static str)) {
-    let (class, name) = match edit {
-        Edit::Bytes => (Class::String, "set"),
-        Edit::ExpiringBytes => {
-            notify(Class::String, "set");
-            (Class::Generic, "expire")
-        }
-        Edit::FieldsSet => (Class::Hash, "hset"),
-        Edit::FieldsRemoved => (Class::Hash, "hdel"),
-        Edit::FieldsSetAndRemoved => {
-            notify(Class::Hash, "hset");
-            (Class::Hash, "hdel")
-        }
-        Edit::List(edit) => (Class::List, list_name(edit)),
-        Edit::SetAdded => (Class::Set, "sadd"),
-        Edit::SetRemoved => (Class::Set, "srem"),
-        Edit::SortedSetAdded => (Class::SortedSet, "zadd"),
-        Edit::SortedSetRemoved => (Class::SortedSet, "zrem"),
-        Edit::StreamAdded => (Class::Stream, "xadd"),
-        Edit::StreamRemoved => (Class::Stream, "xdel"),
-        Edit::Other => return,
-    };
-    notify(class, name);
-}
-
-fn list_name(edit: ListEdit) -> &'static str {
-    match edit {
-        ListEdit::Pushed(End::First) => "lpush",
-        ListEdit::Pushed(End::Last) | ListEdit::Written => "rpush",
-        ListEdit::Popped(End::First) => "lpop",
-        ListEdit::Popped(End::Last) => "rpop",
-        ListEdit::Set => "lset",
-        ListEdit::Inserted => "linsert",
-        ListEdit::Removed => "lrem",
-        ListEdit::Trimmed => "ltrim",
+pub(super) fn class_and_name(event: KeyEvent) -> (Class, &'static str) {
+    match event {
+        KeyEvent::New => (Class::New, "new"),
+        KeyEvent::Expired => (Class::Expired, "expired"),
+        KeyEvent::Evicted => (Class::Evicted, "evicted"),
+        KeyEvent::Del => (Class::Generic, "del"),
+        KeyEvent::Expire => (Class::Generic, "expire"),
+        KeyEvent::Persist => (Class::Generic, "persist"),
+        KeyEvent::RenameFrom => (Class::Generic, "rename_from"),
+        KeyEvent::RenameTo => (Class::Generic, "rename_to"),
+        KeyEvent::MoveFrom => (Class::Generic, "move_from"),
+        KeyEvent::MoveTo => (Class::Generic, "move_to"),
+        KeyEvent::CopyTo => (Class::Generic, "copy_to"),
+        KeyEvent::Restore => (Class::Generic, "restore"),
+        KeyEvent::Set => (Class::String, "set"),
+        KeyEvent::Setrange => (Class::String, "setrange"),
+        KeyEvent::Setbit => (Class::String, "setbit"),
+        KeyEvent::Append => (Class::String, "append"),
+        KeyEvent::Incrby => (Class::String, "incrby"),
+        KeyEvent::Incrbyfloat => (Class::String, "incrbyfloat"),
+        KeyEvent::Pfadd => (Class::String, "pfadd"),
+        KeyEvent::Hset => (Class::Hash, "hset"),
+        KeyEvent::Hincrby => (Class::Hash, "hincrby"),
+        KeyEvent::Hincrbyfloat => (Class::Hash, "hincrbyfloat"),
+        KeyEvent::Hdel => (Class::Hash, "hdel"),
+        KeyEvent::Hexpire => (Class::Hash, "hexpire"),
+        KeyEvent::Hpersist => (Class::Hash, "hpersist"),
+        KeyEvent::Hexpired => (Class::Hash, "hexpired"),
+        KeyEvent::Lpush => (Class::List, "lpush"),
+        KeyEvent::Rpush => (Class::List, "rpush"),
+        KeyEvent::Lpop => (Class::List, "lpop"),
+        KeyEvent::Rpop => (Class::List, "rpop"),
+        KeyEvent::Lset => (Class::List, "lset"),
+        KeyEvent::Linsert => (Class::List, "linsert"),
+        KeyEvent::Lrem => (Class::List, "lrem"),
+        KeyEvent::Ltrim => (Class::List, "ltrim"),
+        KeyEvent::Sortstore => (Class::List, "sortstore"),
+        KeyEvent::Sadd => (Class::Set, "sadd"),
+        KeyEvent::Srem => (Class::Set, "srem"),
+        KeyEvent::Spop => (Class::Set, "spop"),
+        KeyEvent::Sunionstore => (Class::Set, "sunionstore"),
+        KeyEvent::Sinterstore => (Class::Set, "sinterstore"),
+        KeyEvent::Sdiffstore => (Class::Set, "sdiffstore"),
+        KeyEvent::Zadd => (Class::SortedSet, "zadd"),
+        KeyEvent::Zincr => (Class::SortedSet, "zincr"),
+        KeyEvent::Zrem => (Class::SortedSet, "zrem"),
+        KeyEvent::Zremrangebyrank => (Class::SortedSet, "zremrangebyrank"),
+        KeyEvent::Zremrangebyscore => (Class::SortedSet, "zremrangebyscore"),
+        KeyEvent::Zremrangebylex => (Class::SortedSet, "zremrangebylex"),
+        KeyEvent::Zpopmin => (Class::SortedSet, "zpopmin"),
+        KeyEvent::Zpopmax => (Class::SortedSet, "zpopmax"),
+        KeyEvent::Zunionstore => (Class::SortedSet, "zunionstore"),
+        KeyEvent::Zinterstore => (Class::SortedSet, "zinterstore"),
+        KeyEvent::Zdiffstore => (Class::SortedSet, "zdiffstore"),
+        KeyEvent::Zrangestore => (Class::SortedSet, "zrangestore"),
+        KeyEvent::Xadd => (Class::Stream, "xadd"),
+        KeyEvent::Xtrim => (Class::Stream, "xtrim"),
+        KeyEvent::Xdel => (Class::Stream, "xdel"),
+        KeyEvent::Xsetid => (Class::Stream, "xsetid"),
+        KeyEvent::XgroupCreate => (Class::Stream, "xgroup-create"),
+        KeyEvent::XgroupSetid => (Class::Stream, "xgroup-setid"),
+        KeyEvent::XgroupDestroy => (Class::Stream, "xgroup-destroy"),
+        KeyEvent::XgroupCreateconsumer => (Class::Stream, "xgroup-createconsumer"),
+        KeyEvent::XgroupDelconsumer => (Class::Stream, "xgroup-delconsumer"),
     }
 }

@@ -12,6 +12,7 @@ use mnemon_table::{Committing, Rejection, Retried, Stop as Stopped, TableError, 
 use smallvec::SmallVec;
 
 use super::pending_commit::PendingCommit;
+use super::used_keys::{self, UsedKeys};
 use super::workspace::{Messages, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
@@ -108,6 +109,8 @@ pub(crate) fn run_in(
     if let Some(signals) = &signals {
         scripts.running.lock().push(signals.clone());
     }
+    let database = workspace.selected();
+    workspace.used_keys = used_keys::is_requested(request).then(Box::<UsedKeys>::default);
     let answer = interpreter.run_within(&known.script, words, within, workspace);
     // The measured time includes the commands that the script called.
     let is_long = interpreter.signals().took() > MAX_INLINE_RUN_TIME;
@@ -120,7 +123,9 @@ pub(crate) fn run_in(
     if !matches!(answer, Err(ScriptError::Memory | ScriptError::Interpreter(_))) {
         scripts.return_to_pool(interpreter);
     }
-    answer
+    let Some(mut used) = workspace.used_keys.take() else { return answer };
+    words.0.iter().for_each(|declared| used.remove(database, declared));
+    used.attach(answer)
 }
 
 impl Run<'_> {

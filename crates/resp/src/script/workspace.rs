@@ -10,13 +10,14 @@ use std::time::Duration;
 use mnemon_channels::Kind;
 use mnemon_script::{ScriptError, Stop};
 use mnemon_store::memory::Reservation;
-use mnemon_store::{Check, CommitResult, Op, Row};
+use mnemon_store::{Check, CommitResult, KeyEvent, Op, Row};
 use mnemon_table::diagnostics::PendingAudit;
 use mnemon_table::{Committing, Rejection, Table, TableError};
 use tokio::runtime::Handle;
 
 use super::pending_commit::{PendingCommit, PlanRunner};
 use super::run::{MAX_RUN_TIME, refused, run_in};
+use super::used_keys::UsedKeys;
 use super::{reach, reply, sequence};
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -57,6 +58,8 @@ pub(crate) struct Workspace<'h> {
     earlier_writes: usize,
     /// Messages to publish once the commit succeeds.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
+    /// The keys of the running script, if its caller has asked for them.
+    pub(super) used_keys: Option<Box<UsedKeys>>,
     /// The protocol version of the current command's reply.
     version: Version,
     /// Total size of the write commands.
@@ -87,6 +90,7 @@ impl<'h> Workspace<'h> {
             database: Cow::Borrowed(&base.database),
             executor: None,
             messages: Vec::new(),
+            used_keys: None,
             version: base.version,
             bytes: 0,
             stored_reply_bytes: STORED_REPLY_BYTES,
@@ -187,8 +191,20 @@ impl<'h> Workspace<'h> {
                 PendingAudit::begin(&self.host.catalog, self.base.user.name(), "a script", what)
                     .end("started");
             }
+            if self.used_keys.is_some() {
+                command
+                    .key_indexes(args)
+                    .for_each(|index| self.record_use(arg(args, index), command.may_write()));
+            }
             self.run_allowed(command, args)
         })
+    }
+
+    fn record_use(&mut self, key: &[u8], is_written: bool) {
+        let database = self.selected();
+        if let Some(used) = &mut self.used_keys {
+            used.add(database, key, is_written);
+        }
     }
 
     /// Runs a command that its executor has already admitted and found to be a plan on the selected database.
@@ -380,6 +396,7 @@ impl<'h> Workspace<'h> {
     /// # Errors
     /// Returns the error reply for the client.
     pub(crate) fn read(&mut self, key: &[u8]) -> Result<Option<Row>, Answer> {
+        self.record_use(key, false);
         let mut runner = self.plan_runner();
         runner.row(runner.database, key)
     }
@@ -392,11 +409,12 @@ impl<'h> Workspace<'h> {
         crate::memory::reserve(&self.database, bytes)
     }
 
-    /// Changes a row of the selected database.
+    /// Changes a row of the selected database, with the given keyspace event.
     ///
     /// # Errors
     /// Returns the error reply for the client.
-    pub(crate) fn write(&mut self, op: Op<'_>) -> Result<(), Answer> {
+    pub(crate) fn write(&mut self, event: KeyEvent, op: Op<'_>) -> Result<(), Answer> {
+        let op = self.database.with_event(event, op);
         let mut runner = self.plan_runner();
         runner.apply(runner.database, op)?.map(drop).map_err(error_reply::from_string_error)
     }

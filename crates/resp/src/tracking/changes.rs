@@ -33,6 +33,7 @@ impl Host {
         let table = self.catalog.get(&format!("db{database}"));
         match table.and_then(|table| table.subscribe(Detail::Keys, Some(QUEUE))) {
             Ok(subscription) => {
+                state.history.record_gap(database);
                 state.followed.insert(database);
                 state.new.push((database, subscription));
                 self.tracker.subscribed.notify_one();

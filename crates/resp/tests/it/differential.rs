@@ -6,6 +6,7 @@
 
 pub(crate) mod commands;
 mod hyperloglog;
+mod keyspace_events;
 mod limitations;
 mod pair;
 mod placements;

@@ -29,7 +29,6 @@ pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError
     {
         let sum = sum(body, by)?;
         if row.overwrite(version, decimal::integer_text(sum).as_bytes()) {
-            slot.report_altered();
             return Ok(sum);
         }
     }

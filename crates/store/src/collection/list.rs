@@ -20,26 +20,6 @@ pub enum End {
     Last,
 }
 
-/// The last edit of a list, which determines the name of its event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ListEdit {
-    /// The whole list was written.
-    #[default]
-    Written,
-    /// An element was added at an end.
-    Pushed(End),
-    /// An element was removed from an end.
-    Popped(End),
-    /// An element was replaced.
-    Set,
-    /// An element was inserted next to a pivot.
-    Inserted,
-    /// Elements were removed by their value.
-    Removed,
-    /// The list was trimmed to a range.
-    Trimmed,
-}
-
 /// Elements in insertion order.
 ///
 /// ```
@@ -54,7 +34,6 @@ pub enum ListEdit {
 #[derive(Clone, Default)]
 pub struct List {
     elements: Sequence,
-    edit: ListEdit,
 }
 
 impl fmt::Debug for List {
@@ -94,12 +73,6 @@ impl List {
         self.elements.is_empty()
     }
 
-    /// Returns the last edit made in this process.
-    #[must_use]
-    pub fn last_edit(&self) -> ListEdit {
-        self.edit
-    }
-
     /// An estimate of the bytes the list takes.
     #[must_use]
     pub fn memory(&self) -> usize {
@@ -131,7 +104,6 @@ impl List {
 
     /// Adds an element at an end. O(log n).
     pub fn push(&mut self, end: End, element: &[u8]) {
-        self.edit = ListEdit::Pushed(end);
         let place = if end == End::First { 0 } else { self.len() };
         self.elements.insert(place, &[element]);
     }
@@ -140,7 +112,6 @@ impl List {
     pub fn pop(&mut self, end: End) -> Option<Box<[u8]>> {
         let place = if end == End::First { 0 } else { self.len().checked_sub(1)? };
         let element = self.elements.get(place)?.into();
-        self.edit = ListEdit::Popped(end);
         self.elements.remove(place);
         Some(element)
     }
@@ -148,7 +119,6 @@ impl List {
     /// Replaces the element at a position. Returns `false` if there is none. O(log n).
     pub fn set(&mut self, position: i64, element: &[u8]) -> bool {
         let Some(place) = self.place(position) else { return false };
-        self.edit = ListEdit::Set;
         self.elements.remove(place);
         self.elements.insert(place, &[element]);
         true
@@ -158,7 +128,6 @@ impl List {
     /// O(n).
     pub fn insert_beside(&mut self, pivot: &[u8], before: bool, element: &[u8]) -> bool {
         let Some(place) = self.iter().position(|present| present == pivot) else { return false };
-        self.edit = ListEdit::Inserted;
         self.elements.insert(place + usize::from(!before), &[element]);
         true
     }
@@ -178,7 +147,6 @@ impl List {
         } else if count > 0 {
             places.truncate(wanted);
         }
-        self.edit = ListEdit::Removed;
         if places.len() > 64 && places.len() > self.len() / 16 {
             let mut gone = places.iter().copied().peekable();
             let stays = |(place, _): &(usize, &[u8])| gone.next_if_eq(place).is_none();
@@ -194,7 +162,6 @@ impl List {
 
     /// Keeps only the elements from `start` to `stop`, as interpreted by [`positions`].
     pub fn trim(&mut self, start: i64, stop: i64) {
-        self.edit = ListEdit::Trimmed;
         let stay = positions(self.len(), start, stop);
         self.elements.remove_range(stay.end, self.len());
         self.elements.remove_range(0, stay.start);
@@ -203,7 +170,7 @@ impl List {
 
 impl<'a> FromIterator<&'a [u8]> for List {
     fn from_iter<I: IntoIterator<Item = &'a [u8]>>(elements: I) -> Self {
-        Self { elements: elements.into_iter().collect(), edit: ListEdit::Written }
+        Self { elements: elements.into_iter().collect() }
     }
 }
 

@@ -2,7 +2,6 @@
 //! writes, and transactions that write the one row they read.
 
 use super::unique;
-use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
@@ -148,7 +147,7 @@ impl Store {
         let shard_ref = &mut shard;
         let mut guard =
             RowGuard { copy, shard: shard_ref, indexes: &mut indexes, at, context: &mut context, reporting };
-        let outcome = apply(&mut guard, op);
+        let outcome = guard.apply(op);
         self.publish(sequence, &mut context);
         drop(indexes);
         drop(shard);

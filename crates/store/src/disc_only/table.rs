@@ -268,6 +268,7 @@ impl TableReplica {
             // In-memory replicas may apply the swap.
             return Err(replica.fail(StoreError::Unlike(self.id(), *with)));
         }
+        let op = op.unnamed();
         let makes_no_row =
             matches!(op, Op::Get { .. } | Op::Delete { .. } | Op::DeleteObject { .. } | Op::ExpireAt { .. });
         let Some(key) = op.key().filter(|_| !makes_no_row) else { return Ok(()) };

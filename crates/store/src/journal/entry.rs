@@ -23,7 +23,7 @@ pub(super) enum EntryRef<'e, 'a> {
     Schema(&'e SchemaChange),
 }
 
-/// A borrowed [`TableOp`].
+/// A borrowed [`TableOp`], without the [name](Op::Named) of its event, which replay does not need.
 #[derive(Serialize)]
 pub(super) struct OpRef<'e, 'a> {
     pub(super) table: TableId,

@@ -10,7 +10,7 @@ use super::{CHUNK_BYTES, Reservation, WRITTEN};
 use crate::commit::Commit;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
-use crate::event::{Reporting, TableId};
+use crate::event::TableId;
 use crate::kind::Kind;
 use crate::op::{Op, When};
 use crate::row::Row;
@@ -123,7 +123,7 @@ impl Write<'_> {
         }
         let is_exclusive = length >= CHUNK_BYTES
             && found.is_some_and(|(_, expires)| !expires)
-            && copy.reporting() != Reporting::Rows
+            && !copy.reporting().has_rows()
             && !copy.is_disc_only()
             && self.store.open_snapshots() == 0;
         Existing { length, is_exclusive }
@@ -193,6 +193,7 @@ impl Write<'_> {
 fn is_neutral(ops: &[(&TableReplica, &Op<'_>)], cost: &Cost) -> bool {
     let (mut freed, mut allowance) = (0_usize, 0);
     for (copy, op) in ops {
+        let op = op.unnamed();
         if copy.is_write_locked() || matches!(op, Op::Clear) {
             return true;
         }

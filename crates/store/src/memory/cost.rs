@@ -42,6 +42,7 @@ impl Cost {
     /// `existing` is called only for the operations that copy a string.
     #[inline]
     pub(super) fn of(op: &Op<'_>, existing: impl FnOnce() -> Existing) -> Self {
+        let op = op.unnamed();
         match op {
             Op::Put { key, body, .. } => {
                 Self { payload: key.len() + body.len(), least_length: body.len(), ..Self::default() }

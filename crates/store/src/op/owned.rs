@@ -55,6 +55,7 @@ impl Op<'_> {
             Self::ChangeFieldExpiry { key, step } => {
                 Op::ChangeFieldExpiry { key: own(key), step: step.into_owned() }
             }
+            Self::Named { event, op } => Op::Named { event, op: Box::new(op.into_owned()) },
             Self::Count => Op::Count,
             Self::Swap { with } => Op::Swap { with },
             Self::ChangeList { key, step } => Op::ChangeList { key: own(key), step: step.into_owned() },

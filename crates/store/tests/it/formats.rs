@@ -42,7 +42,7 @@ fn operations_keep_their_tags() {
         "0:Get 1:Put 2:Delete 3:DeleteObject 4:Counter 5:ExpireAt 6:Increment 7:IncrementFloat 8:Append \
          9:FieldPut 10:FieldDelete 11:FieldIncrement 12:FieldIncrementFloat 13:Clear 14:SetRange 15:Bits \
          16:PutCollection 17:Count 18:Swap 19:BoundedCounter 20:ChangeList 21:ChangeSet \
-         22:ChangeSortedSet 23:ChangeStream 24:Assemble 25:ChangeFieldExpiry",
+         22:ChangeSortedSet 23:ChangeStream 24:Assemble 25:ChangeFieldExpiry 26:Named",
     );
     assert_tags::<FieldExpiryStep<'_>>("0:Set 1:Persist 2:Purge");
     assert_tags::<ListStep<'_>>("0:Push 1:Pop 2:Set 3:Insert 4:Remove 5:Trim");

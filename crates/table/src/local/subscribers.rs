@@ -18,7 +18,7 @@ impl LocalTable {
         if *moved {
             return Ok(None);
         }
-        self.store().set_reporting(self.copy(), self.copy().reporting().max(detail.reporting()));
+        self.store().set_reporting(self.copy(), self.copy().reporting().union(detail.reporting()));
         let id: TableId = self.id();
         let queue = queue.unwrap_or(DEFAULT_QUEUE);
         let subscription = self.feed.subscribe(id, detail, queue, || self.store().clock());
@@ -37,7 +37,7 @@ impl LocalTable {
         let mut moved = self.subscribing.lock();
         *moved = true;
         if self.copy().is_subscribed() {
-            self.store().set_reporting(next.copy(), next.copy().reporting().max(self.copy().reporting()));
+            self.store().set_reporting(next.copy(), next.copy().reporting().union(self.copy().reporting()));
             // A node applies the logs of different groups independently. At the switch, the old replica may
             // therefore lack its last commits, and the new one may already have applied later ones.
             // Transformations and the restores of replicated tables send no events.
@@ -53,7 +53,7 @@ impl LocalTable {
     pub fn prune_subscribers(&self) {
         let _one_at_a_time = self.subscribing.lock();
         let needed = self.feed.prune(self.id());
-        if needed < self.copy().reporting() {
+        if needed != self.copy().reporting() {
             self.store().set_reporting(self.copy(), needed);
         }
     }

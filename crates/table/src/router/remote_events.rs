@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_platform::ByteQuota;
-use mnemon_store::{Cause, KeyChange, Row, StoreError, row_image};
+use mnemon_store::{Cause, KeyEvents, Row, StoreError, row_image};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -43,7 +43,7 @@ pub(crate) enum EventImage {
     Fields { clock: u64, key: ByteBuf, fields: Vec<(ByteBuf, Option<ByteBuf>)> },
     Cleared { clock: u64 },
     Lagged,
-    Key { clock: u64, key: ByteBuf, change: KeyChange },
+    Key { clock: u64, key: ByteBuf, events: KeyEvents },
 }
 
 impl EventImage {
@@ -60,7 +60,7 @@ impl EventImage {
                 let fields = fields.into_iter().map(|(field, value)| (bytes(field), value.map(bytes)));
                 Self::Fields { clock, key: bytes(key), fields: fields.collect() }
             }
-            Event::Key { clock, key, change } => Self::Key { clock, key: key.into_vec().into(), change },
+            Event::Key { clock, key, events } => Self::Key { clock, key: key.into_vec().into(), events },
             Event::Cleared { clock } => Self::Cleared { clock },
             Event::Lagged => Self::Lagged,
         })
@@ -81,7 +81,7 @@ impl EventImage {
                 let fields = fields.into_iter().map(|(field, value)| (bytes(field), value.map(bytes)));
                 Event::Fields { clock, key: bytes(key), fields: fields.collect() }
             }
-            Self::Key { clock, key, change } => Event::Key { clock, key: key.into_vec().into(), change },
+            Self::Key { clock, key, events } => Event::Key { clock, key: key.into_vec().into(), events },
             Self::Cleared { clock } => Event::Cleared { clock },
             Self::Lagged => Event::Lagged,
         })
@@ -224,17 +224,20 @@ impl Follower {
     ) {
         let mut starting = Some(starting);
         while self.destinations().is_some_and(|layout| layout.contains(&to)) {
-            let request = match self.detail {
-                Detail::Keys if self.table.router.has_level(FormatLevel::SAFE_DEFAULTS) => {
-                    Request::SubscribeKeys
-                }
-                detail => Request::Subscribe { is_detailed: detail != Detail::Simple },
+            let gets_keys =
+                || self.detail == Detail::Keys && self.table.router.has_level(FormatLevel::SAFE_DEFAULTS);
+            let asked_for_keys = gets_keys();
+            let request = if asked_for_keys {
+                Request::SubscribeKeys
+            } else {
+                Request::Subscribe { is_detailed: self.detail != Detail::Simple }
             };
             if let Ok((session, _)) = RemoteSession::open(&self.table, to.clone(), request).await {
                 if starting.take().is_none() || Instant::now() >= until {
                     send.forward(vec![Event::Lagged]).await;
                 }
-                for batch in 0.. {
+                // Subscribe again once the format level allows exact events.
+                for batch in (0..).take_while(|_| gets_keys() == asked_for_keys) {
                     let reply = session.ask(Request::Events { session: session.id, batch }).await;
                     let Ok(Reply::Events(images)) = reply else { break };
                     let offset = self.table.version_offset(to.epoch());

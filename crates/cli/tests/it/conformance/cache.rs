@@ -14,16 +14,32 @@ fn say(client: &mut dyn Client, command: &str) -> String {
     client.receive(DEADLINE).unwrap_or_else(|deviation| panic!("{command}: {deviation}"))
 }
 
-fn check_tracking(site: &Site<'_>) {
+fn check_tracking(site: &Site<'_>, placement: Placement) {
     let [mut reader, mut listener, mut writer] =
         [site.node, site.node, site.other_node].map(|node| clients::connect(FrontEnd::Redis, site, node));
     say(&mut *reader, &format!("CLIENT TRACKING ON REDIRECT {}", say(&mut *listener, "CLIENT ID")));
     say(&mut *listener, "SUBSCRIBE __redis__:invalidate");
-    // The keys are in different partitions. The start of a remote subscription invalidates all keys instead of one.
+    let mut cases = Vec::new();
+    // The keys are in different partitions.
     for key in ["a", "b"] {
+        cases.push((key.to_owned(), format!("GET {key}"), format!("INCR {key}")));
+        if !placement.is_eventual() {
+            let (undeclared, hash) = (format!("undeclared{{{key}}}"), format!("hash{{{key}}}"));
+            let script = format!("EVAL return(redis.call(unpack(ARGV))) 0 GET {undeclared}");
+            cases.push((undeclared.clone(), script, format!("INCR {undeclared}")));
+            say(&mut *writer, &format!("HSET {hash} f v"));
+            cases.push((
+                hash.clone(),
+                format!("HTTL {hash} FIELDS 1 f"),
+                format!("HEXPIRE {hash} 1000 FIELDS 1 f"),
+            ));
+        }
+    }
+    // The start of a remote subscription invalidates all keys instead of one.
+    for (key, read, write) in cases {
         wait_until(|| {
-            say(&mut *reader, &format!("GET {key}"));
-            say(&mut *writer, &format!("INCR {key}"));
+            say(&mut *reader, &read);
+            say(&mut *writer, &write);
             listener.receive(DEADLINE).is_ok_and(|message| message.ends_with(&format!("[{key}]]")))
         });
     }
@@ -63,7 +79,7 @@ fn eviction_and_tracking_work_on_every_placement() {
         println!("{}", placement.title());
         for &has_replica in placement.replica_cases() {
             let site = nodes.site(&database, has_replica);
-            check_tracking(&site);
+            check_tracking(&site, placement);
             check_eviction(&site, &Vec::from_iter(&nodes.nodes), "allkeys-lru");
             // This node is usually not the leader.
             check_eviction(&site, &[site.node], "volatile-lru");

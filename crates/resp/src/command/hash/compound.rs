@@ -129,7 +129,8 @@ fn decide_set<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decisi
         let mut ops = set_fields(table, args, &request)?;
         if let Some(hash) = stored.filter(|_| request.has("KEEPTTL")) {
             let kept = fields().filter(|field| exists(field));
-            ops.extend(kept.filter_map(|field| Some(expire(args, [field], hash.expires_at(field)?))));
+            let restored = kept.filter_map(|field| Some(expire(args, [field], hash.expires_at(field)?)));
+            ops.extend(restored.map(|op| table.with_event(None, op)));
         }
         Ok(Decision::Commit(ops, finish_set))
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_rdb::{RdbError, Value, decompressed_bytes, dump_collection, dump_string, restore};
-use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, When};
+use mnemon_store::{Cause, Expiry, KeyEvent, Op, OpError, Outcome, When};
 use mnemon_table::Table;
 
 use crate::answer::Answer;
@@ -113,13 +113,14 @@ fn op<'a>(table: &Table, args: Args<'a>) -> Result<Op<'a>, Answer> {
     })?;
     let key = arg(args, 1).into();
     if ttl > 0 && at_ms <= now_ms {
-        return Ok(Op::Delete { key, cause: Cause::Expired, version: 0 });
+        return Ok(Op::Delete { key, cause: Cause::Delete, version: 0 });
     }
     let expiry = if ttl == 0 { Expiry::Never } else { Expiry::At(at_ms) };
-    Ok(match value {
+    let put = match value {
         Value::String(string) => {
             Op::Put { key, body: string.into(), expiry, when: When::Always, over_bytes_only: false }
         }
         Value::Collection(collection) => Op::PutCollection { key, collection: Arc::new(collection), expiry },
-    })
+    };
+    Ok(table.with_event(KeyEvent::Restore, put))
 }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_store::{Cause, Expiry, Op, Row, TableOp, When};
+use mnemon_store::{Cause, Expiry, KeyEvent, Op, Row, TableOp, When};
 use mnemon_table::Table;
 
 use crate::answer::Answer;
@@ -63,7 +63,10 @@ fn decide_rename<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], only_n
         return Decision::Answered(Answer::OK);
     }
     Decision::reserving(table, row.body().len(), || {
-        let ops = vec![removed(from), copy_op(row, to)];
+        let ops = vec![
+            table.with_event(KeyEvent::RenameFrom, removed(from)),
+            table.with_event(KeyEvent::RenameTo, copy_op(row, to)),
+        ];
         if only_new {
             return Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::ONE));
         }
@@ -120,7 +123,8 @@ fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]
         return Decision::Answered(Answer::ZERO);
     }
     Decision::reserving(from, row.body().len(), || {
-        let ops = vec![TableOp { table: to.id(), op: copy_op(row, arg(args, 2)) }];
+        let ops =
+            vec![TableOp { table: to.id(), op: to.with_event(KeyEvent::CopyTo, copy_op(row, arg(args, 2))) }];
         Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
     })
 }
@@ -145,8 +149,8 @@ pub(in crate::command) fn move_key<'a>(context: &Context<'_>, args: Args<'a>) ->
         let key = arg(args, 1);
         Decision::reserving(from, row.body().len(), || {
             let ops = vec![
-                TableOp { table: from.id(), op: removed(key) },
-                TableOp { table: to.id(), op: copy_op(row, key) },
+                TableOp { table: from.id(), op: from.with_event(KeyEvent::MoveFrom, removed(key)) },
+                TableOp { table: to.id(), op: to.with_event(KeyEvent::MoveTo, copy_op(row, key)) },
             ];
             Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
         })

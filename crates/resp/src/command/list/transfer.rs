@@ -85,12 +85,8 @@ fn decide_move<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) -> 
     let elements = element.map(|element| element.to_vec().into()).into_iter().collect();
     let step = ListStep::Push { end: to, elements, when: When::Always };
     let push = Op::ChangeList { key: arg(args, 2).into(), step };
-    let mut ops = vec![List::popped(arg(args, 1), from, 1), push];
-    if arg(args, 1) == arg(args, 2) {
-        // The source is also the destination. Push first, so that the list never becomes empty and loses its TTL.
-        ops.reverse();
-    }
-    Decision::Commit(ops, finish_move)
+    // Push first, as Redis does. If the source is also the destination, it then never becomes empty and loses its TTL.
+    Decision::Commit(vec![push, List::popped(arg(args, 1), from, 1)], finish_move)
 }
 
 fn finish_move(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {

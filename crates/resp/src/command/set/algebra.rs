@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::Row;
 use mnemon_store::collection::Set;
+use mnemon_store::{KeyEvent, Row};
 use mnemon_table::Table;
 
 use crate::answer::Answer;
@@ -102,9 +102,14 @@ pub(in crate::command) fn sdiff<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
 }
 
 fn store<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
+    let event = match how {
+        SetOperation::Union => KeyEvent::Sunionstore,
+        SetOperation::Intersection => KeyEvent::Sinterstore,
+        SetOperation::Difference => KeyEvent::Sdiffstore,
+    };
     match sets(rows) {
         Ok(sets) => Decision::reserving(table, how.input_bytes(rows), || {
-            Decision::Commit(written(arg(args, 1), joined(how, &sets)), finish_written)
+            Decision::Commit(written(table, event, arg(args, 1), joined(how, &sets)), finish_written)
         }),
         Err(refusal) => Decision::Answered(refusal),
     }

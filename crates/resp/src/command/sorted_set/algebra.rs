@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use mnemon_store::collection::{Collection, SortedSet};
-use mnemon_store::{Row, Value};
+use mnemon_store::{KeyEvent, Row, Value};
 use mnemon_table::Table;
 
 use super::{score, scored};
@@ -221,11 +221,19 @@ fn store<'a>(args: Args<'a>, decide: Decide) -> Plan<'a> {
 }
 
 fn stored<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
+    let event = match how {
+        SetOperation::Union => KeyEvent::Zunionstore,
+        SetOperation::Intersection => KeyEvent::Zinterstore,
+        SetOperation::Difference => KeyEvent::Zdiffstore,
+    };
     match Input::all(rows).and_then(|inputs| Ok((inputs, Join::parse(args, 2, how)?))) {
         Ok((inputs, join)) => {
             // A member of a plain set is then stored twice, and a union also keeps a table of the scores.
             Decision::reserving(table, 3 * how.input_bytes(rows), || {
-                Decision::Commit(written(arg(args, 1), join.joined(how, &inputs)), finish_written)
+                Decision::Commit(
+                    written(table, event, arg(args, 1), join.joined(how, &inputs)),
+                    finish_written,
+                )
             })
         }
         Err(refusal) => Decision::Answered(refusal),

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use mnemon_store::Op;
 use mnemon_store::collection::{LexBound, ScoreBound, SortedSet, Span};
 use mnemon_store::op::SortedSetStep;
+use mnemon_store::{KeyEvent, Op};
 
 use super::{change, score};
 use crate::answer::{Answer, Elements};
@@ -185,7 +185,11 @@ pub(in crate::command) fn zrangestore<'a>(_: &Context<'_>, args: Args<'a>) -> Pl
                 // A sorted set stores each member twice, with its score.
                 let bytes = members().map(|member| 2 * (member.0.len() + size_of_val(&member))).sum();
                 Decision::reserving(table, bytes, || {
-                    Decision::Commit(written(arg(args, 1), members().collect::<SortedSet>()), finish_written)
+                    let stored = members().collect::<SortedSet>();
+                    Decision::Commit(
+                        written(table, KeyEvent::Zrangestore, arg(args, 1), stored),
+                        finish_written,
+                    )
                 })
             }
             Err(refusal) => Decision::Answered(refusal),

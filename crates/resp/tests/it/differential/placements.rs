@@ -12,7 +12,7 @@ use mnemon_table::Catalog;
 use mnemon_testkit::conformance::Placement;
 
 use super::redis::Redis;
-use super::{compare_with_redis, seed};
+use super::{compare_with_redis, keyspace_events, seed};
 use crate::client::Client;
 use crate::cluster::{exec, on_three_nodes};
 
@@ -76,6 +76,16 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
                 scope.spawn(move || compare_placement(members, placement, first, redis, seed));
             }
         });
+        // Events are enabled for a whole node, so the placements take turns.
+        for (placement, first_database) in
+            PLACEMENTS.into_iter().filter(|(placement, _)| !placement.is_eventual())
+        {
+            for &has_replica in placement.replica_cases() {
+                let addr = wait_for_node(members, first_database, has_replica);
+                let target = Target { addr, placement, has_replica, first_database };
+                keyspace_events::compare(target, peers[0].addr, first_database + usize::from(has_replica));
+            }
+        }
         check_refused_script_command_writes_nothing(client);
         check_scripts_reach_only_strong_databases(client);
         check_syntax_errors_precede_cross_slot(client);

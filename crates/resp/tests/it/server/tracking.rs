@@ -40,6 +40,55 @@ fn the_invalidation_of_a_clients_own_write_follows_its_reply() {
     expect(&mut reader, &["a"]);
 }
 
+/// Runs the command in its arguments, without declaring a key.
+const CALL: &str = "EVAL return(redis.call(unpack(ARGV))) 0";
+
+#[test]
+fn the_undeclared_keys_of_a_script_are_tracked() {
+    let (_server, mut reader, mut writer) = start("SET a 1; SADD s x; CLIENT TRACKING ON");
+    assert_eq!(reader.say(&format!("{CALL} GET a")), Reply::bulk("1"));
+    assert!(reader.say(&format!("{CALL} GET s")).is_error());
+    run(&mut reader, &format!("MULTI; PING; {CALL} MGET b"));
+    assert_eq!(
+        reader.say("EXEC"),
+        Reply::Array(vec![Reply::simple("PONG"), Reply::Array(vec![Reply::Null])])
+    );
+    run(&mut writer, "SET unread 1; SET a 2; SET a 3; DEL s; SET b 1; FLUSHDB");
+    expect(&mut reader, &["a", "s", "b", "*"]);
+}
+
+#[test]
+fn caching_applies_to_the_undeclared_keys_of_a_script() {
+    let (_server, mut reader, mut writer) =
+        start(&format!("CLIENT TRACKING ON OPTIN; {CALL} GET a; CLIENT CACHING YES; {CALL} GET b"));
+    run(&mut writer, "MSET a 1 b 1; FLUSHDB");
+    expect(&mut reader, &["b", "*"]);
+}
+
+#[test]
+fn the_invalidation_of_a_scripts_undeclared_write_follows_its_reply() {
+    let (_server, mut reader, _) = start(&format!("CLIENT TRACKING ON; GET a; {CALL} SET a 1"));
+    reader.send(&["PING"]);
+    expect(&mut reader, &["a"]);
+}
+
+#[test]
+fn a_script_with_too_many_keys_to_list_invalidates_all() {
+    let script = "EVAL redis.call('GET',string.rep('k',2^21)) 0";
+    let (_server, mut reader, _) = start(&format!("CLIENT TRACKING ON; {script}"));
+    expect(&mut reader, &["*"]);
+}
+
+#[test]
+fn a_change_of_a_field_ttl_invalidates_its_key() {
+    let (_server, mut reader, mut writer) = start("HSET h f v; CLIENT TRACKING ON");
+    for change in ["HEXPIRE h 100", "HGETEX h EX 200", "HPERSIST h"] {
+        run(&mut reader, "HTTL h FIELDS 1 f; GET last");
+        run(&mut writer, &format!("{change} FIELDS 1 f; INCR last"));
+        expect(&mut reader, &["h", "last"]);
+    }
+}
+
 #[test]
 fn caching_applies_to_the_next_command_or_transaction() {
     for (mode, choice, keys) in [("OPTIN", "YES", ["a", "c", "*"]), ("OPTOUT", "NO", ["b", "d", "*"])] {

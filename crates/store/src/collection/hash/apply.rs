@@ -64,7 +64,7 @@ pub(crate) fn delete(slot: &mut impl RowSlot, fields: &[Bytes<'_>]) -> Result<i6
     if fields.iter().all(|field| present.get(field).is_none()) {
         return Ok(0);
     }
-    let gone: Vec<FieldChange> = if slot.is_subscribed() {
+    let gone: Vec<FieldChange> = if slot.reports_rows() {
         let there = fields.iter().filter(|field| present.get(field).is_some());
         there.map(|field| ((**field).into(), None)).collect()
     } else {

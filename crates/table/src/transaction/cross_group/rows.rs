@@ -35,7 +35,7 @@ impl Extent {
     /// How much of its row a command's write needs.
     #[must_use]
     pub fn of_write(table: &TableVersion, op: &Op<'_>) -> Self {
-        let replaces = match op {
+        let replaces = match op.unnamed() {
             Op::Put { when, over_bytes_only, expiry, .. } => {
                 *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep
             }
