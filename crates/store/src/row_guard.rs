@@ -233,12 +233,15 @@ impl RowGuard<'_, '_> {
             self.row().filter(|row| row.is_expired(now_ms)).map(|row| naming::of_expired(row, now_ms));
         let before = Outline::of(self.row().filter(|_| expired.is_none()), op, now_ms);
         self.report_key(expired);
-        let outcome = apply(self, op)?;
+        let outcome = apply(self, op);
         let row = self.row();
-        let events =
-            Write { op, outcome: &outcome, before, after: Outline::of(row, op, now_ms), row }.events();
+        let after = Outline::of(row, op, now_ms);
+        let events = match &outcome {
+            Ok(outcome) => Write { op, outcome, before, after, row }.events(),
+            Err(_) => naming::of_failure(&before, &after),
+        };
         self.report_key(events);
-        Ok(outcome)
+        outcome
     }
 
     /// Whether an index or a subscriber needs the row before and after each change.

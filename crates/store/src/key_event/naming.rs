@@ -64,6 +64,11 @@ pub(crate) fn of_expired(row: &Row, now_ms: u64) -> KeyEvents {
     }
 }
 
+/// The events of a failed operation, which may have removed the expired fields that it names.
+pub(crate) fn of_failure(before: &Outline, after: &Outline) -> Option<KeyEvents> {
+    (after.expired_fields < before.expired_fields).then(|| once(KeyEvent::Hexpired).collect())
+}
+
 /// An operation that has been applied without an error.
 pub(crate) struct Write<'w> {
     pub(crate) op: &'w Op<'w>,
