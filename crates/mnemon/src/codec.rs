@@ -5,8 +5,6 @@
 
 use std::any::type_name;
 use std::borrow::Cow;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
@@ -57,7 +55,6 @@ pub(crate) struct Codec<T> {
     lay_out: fn(&Schema, Arc<[FieldInfo]>) -> Result<Layout, TableError>,
     /// Whether equal values of some field can be stored as different terms.
     pub(crate) has_synonyms: bool,
-    has_warned_of_key: AtomicBool,
     pub(crate) keys: Keys,
     pub(crate) guard: MigrationGuard,
 }
@@ -124,7 +121,6 @@ impl<T: DeserializeOwned> Codec<T> {
                 .iter()
                 .map(|field| &field.typing.comparison)
                 .any(|of| of.collation.has_synonyms() || of.synonyms.is_some()),
-            has_warned_of_key: AtomicBool::new(false),
             keys: Keys::new(layout.field_at(0)),
             guard: MigrationGuard::new(catalog, &schema, !fields.is_empty()),
             fields,
@@ -234,9 +230,6 @@ impl<T: DeserializeOwned> Codec<T> {
             Cow::Owned(self.current_layout(table, &table.schema())?)
         };
         let record = layout.write(value).map_err(|cause| bad_record(table, &cause))?;
-        if self.has_synonyms {
-            self.warn_of_ambiguous_key(table, &layout, record.as_ref());
-        }
         if self.fields.is_empty() {
             return Ok(Encoded {
                 record: table.schema().admit(record)?,
@@ -247,22 +240,6 @@ impl<T: DeserializeOwned> Codec<T> {
             });
         }
         Ok(Encoded { record, schema_epoch, shape, layout, recode: Some(Layout::recode::<T>) })
-    }
-
-    /// Nodes without the Rust type must find a key's row and partition, so a key is identified by its collation alone.
-    #[cold]
-    fn warn_of_ambiguous_key(&self, table: &Table, layout: &Layout, record: RecordRef<'_>) {
-        if !self.has_warned_of_key.load(Relaxed)
-            && let Some((field, key)) = layout.field_at(0).zip(record.key())
-            && field.typing.comparison.hides_synonyms_of(key)
-            && !self.has_warned_of_key.swap(true, Relaxed)
-        {
-            tracing::warn!(
-                table = table.name(),
-                "the key's type hides a decimal or a UTC offset from serde, so equal keys such as 1.5 and 1.50 name \
-                 different records; normalize the keys, or use a key type without `tag`, `untagged`, `flatten` or recursion"
-            );
-        }
     }
 }
 

@@ -46,6 +46,20 @@ impl Encoded<'_> {
         Ok(self.record.as_ref().key().unwrap_or(TermRef::NIL).to_term()?)
     }
 
+    /// Refuses a key whose equal forms would name different records. Nodes without the Rust type must find a key's row and
+    /// partition, so a key is identified by its collation alone.
+    #[cold]
+    pub(crate) fn check_key_identity(&self, table: &TableVersion) -> Result<(), TableError> {
+        let key = self.layout.field_at(0).zip(self.record.as_ref().key());
+        if !key.is_some_and(|(field, key)| field.typing.comparison.hides_synonyms_of(key)) {
+            return Ok(());
+        }
+        let cause = "the key's type hides a decimal or a UTC offset from serde, so equal keys such as 1.5 and 1.50 would \
+                     name different records; give the key a `#[serde(with)]` that stores it without `tag`, `untagged` or \
+                     `flatten`, or in one form for each value";
+        Err(TableError::BadRecord { table: table.name(), cause: cause.to_owned() })
+    }
+
     /// Returns the record with the unknown fields of `stored`.
     pub(crate) fn merged_with(&self, stored: Option<&Object>) -> Result<Record, TableError> {
         let Some((recode, stored)) = self.recode.zip(stored) else { return Ok(self.record.clone()) };

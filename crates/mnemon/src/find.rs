@@ -17,9 +17,8 @@ use serde::de::DeserializeOwned;
 
 use crate::filter::FieldId;
 use crate::search::{Search, stale_key_order, with_comparisons};
-use crate::skipping::Skipping;
 use crate::streams::{self, Objects, SortedQuery};
-use crate::{Error, Field, Filter, Table, Transaction, budget};
+use crate::{Error, Field, Filter, Table, Transaction, budget, skipping};
 
 /// A query on one table. Start it with [`Table::find`] or [`Transaction::find`]. It can be run any number of times.
 ///
@@ -63,7 +62,6 @@ struct Options {
     order: Vec<(FieldId, bool)>,
     limit: Option<usize>,
     after: Option<Cursor>,
-    skips_unreadable: bool,
 }
 
 /// The result of [`Find::page`].
@@ -123,10 +121,9 @@ impl<T> Find<T> {
         self
     }
 
-    /// Leaves out the records that are not a `T`, such as those with a variant that a newer program has added. They are
-    /// logged, and do not count towards a limit.
+    /// Leaves out the records that are not a `T`; see [`Table::skip_unreadable`].
     pub fn skip_unreadable(mut self) -> Self {
-        self.options.skips_unreadable = true;
+        self.table.skips_unreadable = true;
         self
     }
 }
@@ -176,12 +173,11 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
     /// ends after any other error.
     pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
         let objects = self.objects().unwrap_or_else(|error| stream::iter([Err(error)]).boxed());
-        let (table, skips) = (self.table.clone(), self.options.skips_unreadable);
+        let table = self.table.clone();
         // `None` marks the end, where the stream may have missed migrated records.
         let values = objects.map(Some).chain(stream::iter([None])).filter_map(move |object| {
             ready(match object {
-                Some(Ok(object)) if skips => Skipping::new(&table).decode(&object).map(Ok),
-                Some(object) => Some(object.and_then(|object| table.decode(&object))),
+                Some(object) => object.and_then(|object| skipping::decode(&table, &object)).transpose(),
                 None => table.check_migrations().err().map(Err),
             })
         });
@@ -257,20 +253,8 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
         keep: impl Fn(&Object, T) -> R,
     ) -> Result<Vec<R>, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let (mut search, mut limit) = (Search::Select(Cow::Owned(query)), wanted);
-            loop {
-                search = search.with_limit(limit);
-                let found = search.run(self.table.untyped(), self.options.within.as_ref()).await?;
-                self.table.check_migrations()?;
-                if !self.options.skips_unreadable {
-                    return found.iter().map(|object| Ok(keep(object, self.table.decode(object)?))).collect();
-                }
-                if let Some(values) = Skipping::new(&self.table).fill(&found, wanted, &mut limit) {
-                    return Ok(values.into_iter().map(|(object, value)| keep(object, value)).collect());
-                }
-            }
-        });
+        let search = Search::Select(Cow::Owned(query.limit(wanted)));
+        let work = pin!(skipping::search(&self.table, search, self.options.within.as_ref(), keep));
         self.table.traced_from_start("find", work).await
     }
 }

@@ -101,6 +101,8 @@ pub struct Table<T> {
     differences: Arc<[Difference]>,
     /// Keeps the results of `size` and `info` fresh while the rows are not local.
     info_watch: Arc<InfoWatch>,
+    /// See [`skip_unreadable`](Self::skip_unreadable).
+    pub(crate) skips_unreadable: bool,
 }
 
 impl<T> Table<T> {
@@ -222,7 +224,14 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ) -> Result<Self, Error> {
         let codec = Arc::new(Codec::new(catalog, &table, fields)?);
         let (catalog, differences) = (Arc::downgrade(catalog), Arc::default());
-        Ok(Self { info_watch: table.watch_info(), table, codec, catalog, differences })
+        Ok(Self {
+            info_watch: table.watch_info(),
+            table,
+            codec,
+            catalog,
+            differences,
+            skips_unreadable: false,
+        })
     }
 
     /// Same as [`Keys::check`].
@@ -238,8 +247,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Ok(any)
     }
 
+    /// Encodes a record that is to be written.
     #[inline]
     pub(crate) fn encode(&self, record: &T) -> Result<Encoded<'_>, Error> {
+        let encoded = self.codec.encode(&self.table, record)?;
+        if self.codec.has_synonyms {
+            encoded.check_key_identity(&self.table)?;
+        }
+        Ok(encoded)
+    }
+
+    /// Encodes a record that is to be deleted. An earlier release may have stored a key that `encode` refuses.
+    pub(crate) fn encode_for_deletion(&self, record: &T) -> Result<Encoded<'_>, Error> {
         self.codec.encode(&self.table, record)
     }
 
@@ -289,6 +308,7 @@ impl<T> Clone for Table<T> {
             catalog: self.catalog.clone(),
             differences: self.differences.clone(),
             info_watch: self.info_watch.clone(),
+            skips_unreadable: self.skips_unreadable,
         }
     }
 }

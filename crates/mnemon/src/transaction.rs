@@ -13,11 +13,11 @@ use mnemon_term::Term;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec;
 use crate::encoded::Encoded;
 use crate::range::IntoKeyRange;
 use crate::search::{Search, stale_key_order};
 use crate::table::{Direction, Table, check_unique_values, to_ms};
+use crate::{codec, skipping};
 
 /// The handle through which one attempt of a transaction reads and writes. See
 /// [`Node::transaction`](crate::Node::transaction).
@@ -25,8 +25,7 @@ use crate::table::{Direction, Table, check_unique_values, to_ms};
 /// Reads see a consistent state plus the transaction's own writes. Writes are invisible to others until the
 /// commit. Using the handle after its closure has returned fails with [`Error::NoTransaction`].
 ///
-/// A search fails with [`Error::Term`] if it finds a record that cannot be decoded, so that a transaction never
-/// commits on a partial result.
+/// A search fails with [`Error::Term`] if it finds a record that cannot be decoded; see [`Table::skip_unreadable`].
 ///
 /// **Errors** common to all methods: [`Error::Conflict`] if data that was read has changed (return it, and
 /// the closure is retried), [`Error::TooLarge`] if scans have read more than 250,000 rows,
@@ -84,7 +83,7 @@ impl Transaction {
         if found.is_empty() {
             table.check_key(&key)?;
         }
-        decode_all(table, &found)
+        found.iter().map(|object| table.decode(object)).collect()
     }
 
     /// Writes a record; in a bag, adds it. If the stored record may have fields that `T` does not know, this
@@ -184,7 +183,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
     {
         let delete = || async {
-            let (encoded, table) = (table.encode(record)?, table.untyped());
+            let (encoded, table) = (table.encode_for_deletion(record)?, table.untyped());
             let stored = if encoded.has_synonyms() {
                 self.0.lookup(table, &encoded.key()?).await?
             } else {
@@ -281,8 +280,7 @@ impl Transaction {
         table: &Table<T>,
         search: Search<'_>,
     ) -> Result<Vec<T>, Error> {
-        let values = decode_all(table, &search.run(table.untyped(), Some(self)).await?)?;
-        table.check_migrations().map(|()| values)
+        skipping::search(table, search, Some(self), |_, value| value).await
     }
 
     /// Folds all records.
@@ -301,7 +299,10 @@ impl Transaction {
         if stale_key_order(table).is_some() {
             return Ok(Box::pin(self.range(table, ..)).await?.into_iter().fold(start, step));
         }
-        let step = |sum: Result<A, Error>, object: &Object| Ok(step(sum?, table.decode(object)?));
+        let step = |sum: Result<A, Error>, object: &Object| {
+            let sum = sum?;
+            Ok(skipping::decode(table, object)?.into_iter().fold(sum, &mut step))
+        };
         self.0.fold_objects(table.untyped(), Ok(start), step).await?
     }
 
@@ -367,8 +368,4 @@ impl Transaction {
     pub fn extension<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         self.0.extension()
     }
-}
-
-fn decode_all<T: DeserializeOwned>(table: &Table<T>, objects: &[Object]) -> Result<Vec<T>, Error> {
-    objects.iter().map(|object| table.decode(object)).collect()
 }

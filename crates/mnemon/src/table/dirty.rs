@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::{Table, delete_op, removed};
 use crate::range::IntoKeyRange;
 use crate::search::Search;
-use crate::skipping::Skipping;
+use crate::skipping::dirty_search;
 
 /// Synchronous variants, for code that cannot await.
 ///
@@ -23,19 +23,6 @@ use crate::skipping::Skipping;
 /// A write to a disk table returns once the operating system has it, and is synced afterwards. Writes block
 /// during the final switch of a transformation.
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    fn dirty_search(&self, mut search: Search<'_>) -> Result<Vec<T>, Error> {
-        let (mut skipping, wanted) = (Skipping::new(self), search.limit());
-        loop {
-            let (found, mut limit) = (search.run_dirty(&self.table)?, search.limit());
-            match skipping.fill(&found, wanted, &mut limit) {
-                Some(values) => {
-                    return skipping.end().map(|()| values.into_iter().map(|(_, value)| value).collect());
-                }
-                None => search = search.with_limit(limit),
-            }
-        }
-    }
-
     /// See [`read`](Self::read).
     ///
     /// # Errors
@@ -116,7 +103,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as `delete_object`.
     pub fn dirty_delete_object(&self, record: &T) -> Result<bool, Error> {
         self.reencoding_now(|| {
-            let encoded = self.encode(record)?;
+            let encoded = self.encode_for_deletion(record)?;
             let is_deleted = self.table.local_without_quorum()?.dirty_delete_object(encoded.prepared())?;
             if is_deleted || !encoded.has_synonyms() {
                 return Ok(is_deleted);
@@ -153,7 +140,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `range`.
     pub fn dirty_range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::range(self, keys.into_key_range())?)
+        dirty_search(self, Search::range(self, keys.into_key_range())?)
     }
 
     /// See [`select`](Self::select).
@@ -161,6 +148,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<T>, Error> {
-        self.dirty_search(Search::select(self, Cow::Borrowed(query))?)
+        dirty_search(self, Search::select(self, Cow::Borrowed(query))?)
     }
 }

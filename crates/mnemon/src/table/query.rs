@@ -12,8 +12,7 @@ use serde::de::DeserializeOwned;
 use super::Table;
 use crate::range::IntoKeyRange;
 use crate::search::{Search, stale_key_order};
-use crate::skipping::Skipping;
-use crate::{budget, streams};
+use crate::{budget, skipping, streams};
 
 /// All records of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +27,7 @@ pub struct Snapshot<T> {
 /// Multi-record reads. Each reads a snapshot, so it does not see concurrent commits. A read may fail with
 /// [`Error::SnapshotExpired`] if it takes longer than a minute or if concurrent writes exceed 1 GiB.
 ///
-/// Records that cannot be decoded as `T` are skipped, logged and counted; [`unreadable`](Self::unreadable) lists them.
-/// The read fails with [`Error::Term`] only if none of the matching records can be decoded.
+/// A record that cannot be decoded as `T` fails the read with [`Error::Term`]; see [`skip_unreadable`](Self::skip_unreadable).
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the records in a key range, in key order. `ordered_set` only. O(log n + records).
     ///
@@ -125,20 +123,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.search("select", Search::select(self, Cow::Borrowed(query))?).await
     }
 
-    async fn search(&self, operation: &'static str, mut search: Search<'_>) -> Result<Vec<T>, Error> {
+    async fn search(&self, operation: &'static str, search: Search<'_>) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let (mut skipping, wanted) = (Skipping::new(self), search.limit());
-            loop {
-                let (found, mut limit) = (search.run(&self.table, None).await?, search.limit());
-                match skipping.fill(&found, wanted, &mut limit) {
-                    Some(values) => {
-                        return skipping.end().map(|()| values.into_iter().map(|(_, value)| value).collect());
-                    }
-                    None => search = search.with_limit(limit),
-                }
-            }
-        });
+        let work = pin!(skipping::search(self, search, None, |_, value| value));
         self.traced_from_start(operation, work).await
     }
 
@@ -170,22 +157,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
         let work = pin!(async move {
-            let mut skipping = Skipping::new(self);
-            let mut add = |sum, object: &Object| match skipping.decode(object) {
-                Some(value) => step(sum, value),
-                None => sum,
+            let mut add = |sum: Result<A, Error>, object: &Object| {
+                let sum = sum?;
+                Ok(skipping::decode(self, object)?.into_iter().fold(sum, &mut step))
             };
             let sum = match stale_key_order(self) {
-                None => self.table.fold_objects(start, add).await?,
+                None => self.table.fold_objects(Ok(start), add).await?,
                 Some(order) => {
-                    let (mut objects, mut sum) = (streams::in_key_order(self.table.clone(), order), start);
+                    let (mut objects, mut sum) =
+                        (streams::in_key_order(self.table.clone(), order), Ok(start));
                     while let Some(object) = objects.try_next().await? {
                         sum = add(sum, &object);
                     }
                     sum
                 }
             };
-            skipping.end().map(|()| sum)
+            self.check_migrations().and(sum)
         });
         self.traced_from_start("fold", work).await
     }
@@ -197,7 +184,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
         let work = pin!(async move {
-            let (mut objects, mut skipping) = (Vec::new(), Skipping::new(self));
+            let mut objects = Vec::new();
             let clock = self
                 .table
                 .visit_snapshot(|page| objects.extend(page.iter().flat_map(Object::all_in)))
@@ -205,8 +192,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             if let Some(order) = stale_key_order(self) {
                 streams::sort_by_key(&mut objects, &order);
             }
-            let records = objects.into_iter().filter_map(|object| skipping.decode(&object)).collect();
-            skipping.end().map(|()| Snapshot { clock, records })
+            self.check_migrations()?;
+            let records =
+                objects.into_iter().filter_map(|object| skipping::decode(self, &object).transpose());
+            Ok(Snapshot { clock, records: records.collect::<Result<_, _>>()? })
         });
         self.traced("snapshot", work).await
     }

@@ -1,4 +1,4 @@
-//! Lists records that cannot be decoded as the table's Rust type.
+//! Skips or lists the records that cannot be decoded as the table's Rust type.
 
 use mnemon_table::TableError as Error;
 use mnemon_term::Term;
@@ -11,10 +11,18 @@ use crate::budget;
 /// Maximum number of records listed.
 const LISTED_MAX: usize = 1_000;
 
+impl<T> Table<T> {
+    /// Returns a handle whose searches leave out the records that are not a `T`, such as those with a variant that a newer
+    /// program has added. They are logged, and do not count towards a limit. Reads by key and joins still fail.
+    #[must_use]
+    pub fn skip_unreadable(&self) -> Self {
+        Self { skips_unreadable: true, ..self.clone() }
+    }
+}
+
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// Returns the key and error of up to 1,000 records that cannot be decoded as `T`. Multi-record reads
-    /// skip and log such records. They were written by Redis clients or another program before the table knew
-    /// its Rust type. Overwrite them or delete them by key. O(n).
+    /// Returns the key and error of up to 1,000 records that cannot be decoded as `T`. They were written by a newer
+    /// program, or before the table knew its Rust type. Delete them by key. O(n).
     ///
     /// # Errors
     /// Same as [`snapshot`](Self::snapshot).

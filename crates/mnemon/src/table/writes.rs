@@ -188,7 +188,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
         budget::consume().await;
-        let delete = || async { delete_matching(self.version(), &self.encode(record)?).await };
+        let delete = || async { delete_matching(self.version(), &self.encode_for_deletion(record)?).await };
         let work = pin!(self.table.with_current_schema(|| self.reencoding(&delete)));
         self.traced("delete_object", work).await
     }

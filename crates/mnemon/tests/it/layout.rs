@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use mnemon::query::{Pattern, Slot};
 use mnemon::{Cause, Durability, Error, Event, Kind, Node, Table, Term};
 use serde::{Deserialize, Serialize};
 
@@ -302,10 +303,11 @@ async fn a_typed_table_rejects_records_of_another_type() {
 }
 
 #[tokio::test]
-async fn a_record_that_cannot_be_read_does_not_hide_the_others() {
+async fn every_search_fails_on_an_unreadable_record_unless_asked_to_skip_it() {
     let node = node().await;
     // The table was used without a Rust type first.
-    let schema = node.create_table::<Payment>("payments").kind(Kind::OrderedSet).schema().unwrap();
+    let schema =
+        node.create_table::<Payment>("payments").kind(Kind::OrderedSet).index("to").schema().unwrap();
     node.catalog().admin().create(schema).await.unwrap();
     let terms: Table<Vec<Term>> = node.table("payments").unwrap();
     for id in 1..=3 {
@@ -313,14 +315,28 @@ async fn a_record_that_cannot_be_read_does_not_hide_the_others() {
         terms.write(&vec![Term::from(id), Term::from("Ada"), Term::from("Bob"), cents]).await.unwrap();
     }
     let payments: Table<Payment> = node.table("payments").unwrap();
-    let good = [payment(1), payment(3)];
-    assert_eq!(payments.range(..).await.unwrap(), good);
-    assert_eq!(payments.snapshot().await.unwrap().records, good);
-    assert_eq!(payments.fold(0, |sum, payment| sum + payment.cents).await.unwrap(), 500);
     let query = payments.query(r#"{"from": "Ada"}"#).unwrap();
-    assert_eq!(payments.select(&query).await.unwrap(), good);
-    let seen = node.transaction(async |tx| tx.range(&payments, ..).await).await;
-    assert!(matches!(seen, Err(Error::Term(_))), "a transaction must not see a partial result");
+    let pattern = Pattern::new(vec![Slot::Any; 4]).unwrap();
+    let search = async |table: &Table<Payment>| {
+        [
+            table.range(..).await,
+            table.select(&query).await,
+            table.index_read("to", "Bob").await,
+            table.match_object(&pattern).await,
+            table.snapshot().await.map(|snapshot| snapshot.records),
+            table.fold(Vec::new(), |all, payment| [all, vec![payment]].concat()).await,
+            table.find().all().await,
+            table.dirty_range(..),
+            table.dirty_select(&query),
+            node.transaction(async |tx| tx.range(table, ..).await).await,
+        ]
+    };
+    for found in search(&payments).await {
+        assert!(matches!(found, Err(Error::Term(_))), "{found:?}");
+    }
+    for found in search(&payments.skip_unreadable()).await {
+        assert_eq!(found.unwrap(), [payment(1), payment(3)]);
+    }
 
     let error = payments.read(&2).await.unwrap_err();
     let text = error.to_string();

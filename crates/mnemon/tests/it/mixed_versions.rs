@@ -129,7 +129,8 @@ async fn a_transaction_fails_if_its_search_finds_an_undecodable_record() {
         wide.write(&record).await.unwrap();
     }
     let all = narrow.query("{}").unwrap();
-    assert_eq!(narrow.select(&all).await.unwrap(), [(1, 1)]);
+    let readable = narrow.skip_unreadable();
+    assert_eq!(node.transaction(async |tx| tx.select(&readable, &all).await).await.unwrap(), [(1, 1)]);
     assert!(matches!(node.transaction(async |tx| tx.select(&narrow, &all).await).await, Err(Error::Term(_))));
     assert!(matches!(
         node.transaction(async |tx| tx.fold(&narrow, (), |(), _| ()).await).await,

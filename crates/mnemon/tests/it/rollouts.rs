@@ -51,9 +51,10 @@ async fn records_with_a_new_variant_neither_stop_the_old_release_nor_shorten_its
         (Ok(20), Access::Index("state".into()))
     );
 
-    assert_eq!(orders.range(KeyRange::of(..).limit(2)).await.unwrap(), [20, 21].map(old));
+    let skipping = orders.skip_unreadable();
+    assert_eq!(skipping.range(KeyRange::of(..).limit(2)).await.unwrap(), [20, 21].map(old));
     assert_eq!(node.catalog().type_faults().skipped_records(), 20);
-    assert_eq!(orders.dirty_select(&Query::all().limit(2)).unwrap(), [20, 21].map(old));
+    assert_eq!(skipping.dirty_select(&Query::all().limit(2)).unwrap(), [20, 21].map(old));
     assert!(matches!(
         (orders.find().all().await, orders.find().count().await),
         (Err(Error::Term(_)), Err(Error::Term(_)))

@@ -109,3 +109,29 @@ async fn a_remote_definition_gives_a_tagged_key_its_identity() {
     let found = shelves.get(&price("1.500")).await.unwrap().unwrap();
     assert_eq!(format!("{:?}", found.label), "Price(1.50)");
 }
+
+#[tokio::test]
+async fn a_tagged_key_with_several_forms_is_refused_but_a_stored_one_can_be_deleted() {
+    #[derive(Record, Debug, PartialEq, Serialize, Deserialize)]
+    struct Booking {
+        reference: Reference,
+    }
+    let node = crate::node().await;
+    let bookings = node.define::<Booking>("bookings").await.unwrap();
+    bookings.write(&Booking { reference: Reference::Universal { at: DateTime::UNIX_EPOCH } }).await.unwrap();
+    for [reference, _] in equal_pairs() {
+        let booking = Booking { reference };
+        for refused in [
+            bookings.write(&booking).await,
+            bookings.insert_new(&booking).await.map(drop),
+            bookings.dirty_write(&booking),
+            node.transaction(async |tx| tx.write(&bookings, &booking).await).await,
+        ] {
+            assert!(matches!(refused, Err(Error::BadRecord { .. })), "{booking:?}: {refused:?}");
+        }
+        bookings.untyped().write(mnemon_term::to_record(&booking).unwrap().as_ref()).await.unwrap();
+        assert_eq!(bookings.get(&booking.reference).await.unwrap().as_ref(), Some(&booking));
+        assert!(bookings.delete_object(&booking).await.unwrap());
+    }
+    assert_eq!(bookings.count().await.unwrap(), 1);
+}
