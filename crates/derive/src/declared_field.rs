@@ -7,7 +7,12 @@ use syn::{DeriveInput, Field, Generics};
 
 use crate::serde_options::SerdeOptions;
 
-pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool) -> TokenStream {
+pub(crate) fn expand(
+    input: &DeriveInput,
+    field: &Field,
+    has_custom_order: bool,
+    has_text_order: bool,
+) -> TokenStream {
     let (options, ty) = (SerdeOptions::of(&field.attrs), &field.ty);
     let (write, read) = (options.serializer(), options.deserializer());
     let aliases = options.aliases();
@@ -20,6 +25,7 @@ pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool)
             compare: ::core::option::Option::None,
             synonyms: ::core::option::Option::None,
             has_custom_order: false,
+            has_text_order: false,
             form: ::core::option::Option::None,
             default: || ::core::option::Option::None,
         });
@@ -50,6 +56,7 @@ pub(crate) fn expand(input: &DeriveInput, field: &Field, has_custom_order: bool)
             compare: #compare,
             synonyms: #hooks::SYNONYMS,
             has_custom_order: #has_custom_order,
+            has_text_order: #has_text_order,
             form: #form,
             default: || #default,
         }

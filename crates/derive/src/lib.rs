@@ -9,7 +9,7 @@ use proc_macro::TokenStream;
 use syn::Error;
 
 /// Implements `TypedRecord` for a struct, and adds a `Field` constant for each of its stored fields.
-#[proc_macro_derive(Record, attributes(key, index, unique, custom_ord))]
+#[proc_macro_derive(Record, attributes(key, index, unique, custom_ord, text_ord))]
 pub fn derive_record(input: TokenStream) -> TokenStream {
     syn::parse(input)
         .and_then(|input| record::expand(&input))

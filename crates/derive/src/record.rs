@@ -96,8 +96,9 @@ fn declared_fields(input: &DeriveInput, stored: &[&Field]) -> Result<Vec<TokenSt
     if SerdeOptions::of(&input.attrs).has_any(&["from", "try_from", "into", "transparent"]) {
         return Ok(Vec::new());
     }
-    stored
-        .iter()
-        .map(|field| Ok(declared_field::expand(input, field, has_marker(field, "custom_ord")?)))
-        .collect()
+    let declare = |field: &&Field| match (has_marker(field, "custom_ord")?, has_marker(field, "text_ord")?) {
+        (true, true) => Err(Error::new_spanned(field, "`custom_ord` and `text_ord` contradict each other")),
+        (is_custom, is_text) => Ok(declared_field::expand(input, field, is_custom, is_text)),
+    };
+    stored.iter().map(declare).collect()
 }

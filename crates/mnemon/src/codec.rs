@@ -250,9 +250,11 @@ fn bad_record(table: &Table, cause: &mnemon_term::Error) -> TableError {
 /// Builds the error for a record that cannot be decoded, naming its table and key.
 #[cold]
 fn unreadable(table: &Table, version: u64, record: RecordRef<'_>, error: &mnemon_term::Error) -> TableError {
+    TableError::Term(mnemon_term::Error::Shape(describe(&table.schema_of(version), record, error)))
+}
+
+/// Describes an error in a record, with its table and key.
+pub(crate) fn describe(schema: &Schema, record: RecordRef<'_>, error: &mnemon_term::Error) -> String {
     let key = record.key().map(|key| format!("{key:?}")).unwrap_or_default();
-    let key: String = key.chars().take(64).collect();
-    let schema = table.schema_of(version);
-    let text = format!("table {:?}, key {key}: {}", schema.name(), schema.explain(error));
-    TableError::Term(mnemon_term::Error::Shape(text))
+    format!("table {:?}, key {key:.64}: {}", schema.name(), schema.explain(error))
 }

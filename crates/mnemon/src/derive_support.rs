@@ -26,6 +26,8 @@ pub struct DeclaredField {
     pub synonyms: Option<Synonyms>,
     /// Whether the field has `#[custom_ord]`.
     pub has_custom_order: bool,
+    /// Whether the field has `#[text_ord]`.
+    pub has_text_order: bool,
     /// Set for a field with `#[serde(with)]`.
     pub form: Option<StoredForm>,
     /// Returns the stored form of the default of a field with `skip_serializing_if`.

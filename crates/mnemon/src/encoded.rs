@@ -8,6 +8,7 @@ use mnemon_table::{Object, Prepared, TableError, TableVersion};
 use mnemon_term::fields::{has_maps, may_drop_fields};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
+use crate::codec::describe;
 use crate::layout::{Layout, Recode, keep_unknown_fields};
 
 /// An encoded value.
@@ -26,7 +27,10 @@ impl Encoded<'_> {
     /// Whether the record that this one replaces may have fields that the type does not know.
     #[inline]
     pub(crate) fn needs_merge(&self) -> bool {
-        self.recode.is_some() && (self.layout.has_unknown() || has_maps(self.record.as_ref()))
+        self.recode.is_some()
+            && (self.layout.has_unknown()
+                || self.layout.has_omitted_structs()
+                || has_maps(self.record.as_ref()))
     }
 
     /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
@@ -61,17 +65,35 @@ impl Encoded<'_> {
     }
 
     /// Returns the record with the unknown fields of `stored`.
-    pub(crate) fn merged_with(&self, stored: Option<&Object>) -> Result<Record, TableError> {
+    ///
+    /// # Errors
+    /// `BadSchema` if they cannot be kept. As after a migration, only a newer program can write the record.
+    pub(crate) fn merged_with(
+        &self,
+        table: &TableVersion,
+        stored: Option<&Object>,
+    ) -> Result<Record, TableError> {
         let Some((recode, stored)) = self.recode.zip(stored) else { return Ok(self.record.clone()) };
-        Ok(keep_unknown_fields(stored.record(), self.record.clone(), &self.layout, recode)?)
+        keep_unknown_fields(stored.record(), self.record.clone(), &self.layout, recode).map_err(|error| {
+            match error {
+                // The stored record may have another layout.
+                _ if table.shape() != self.shape || self.shape % 2 == 1 => {
+                    TableError::Transforming(table.name())
+                }
+                mnemon_term::Error::Attribute { .. } => {
+                    TableError::BadSchema(describe(&table.schema(), stored.record(), &error))
+                }
+                other => other.into(),
+            }
+        })
     }
 
     /// Adds the unknown fields of `stored` to the record.
-    pub(crate) fn merge(&mut self, stored: Option<&Object>) -> Result<(), TableError> {
+    pub(crate) fn merge(&mut self, table: &TableVersion, stored: Option<&Object>) -> Result<(), TableError> {
         if self.layout.has_unknown()
             || stored.is_some_and(|stored| may_drop_fields(stored.record(), self.record.as_ref()))
         {
-            self.record = self.merged_with(stored)?;
+            self.record = self.merged_with(table, stored)?;
         }
         Ok(())
     }

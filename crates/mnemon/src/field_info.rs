@@ -1,6 +1,7 @@
 //! Everything that the library knows about a field: what serde reveals, refined by what `#[derive(Record)]` declares.
 
 mod formats;
+mod own_order;
 
 use std::sync::Arc;
 
@@ -10,13 +11,16 @@ use mnemon_table::schema::{FieldType, Kind, Schema};
 use mnemon_term::{Collation, Record, Term};
 use serde::de::DeserializeOwned;
 
+use self::own_order::Verdict;
 use crate::derive_support::DeclaredField;
+use crate::layout::UNDEFINED;
 use crate::shape::{Order, Part, parts_of};
 
 #[derive(Debug)]
 pub(crate) struct FieldInfo {
     /// The name and the aliases.
     pub(crate) names: &'static [&'static str],
+    pub(crate) part: Part,
     pub(crate) field_type: FieldType,
     pub(crate) typing: Typing,
     /// The value that `skip_serializing_if` stands for, if it is known.
@@ -46,7 +50,7 @@ impl FieldInfo {
         let (has_hidden_parts, is_irregular) = (order.has_hidden_parts, order.is_irregular);
         let is_uncertain = order.is_uncertain;
         let mut comparison = match declared.and_then(|declared| Some((declared, declared.compare?))) {
-            Some((declared, compare)) => refine(order, declared, compare),
+            Some((declared, compare)) => refine(order, part, declared, compare),
             None => order.collation.into(),
         };
         comparison.synonyms = declared.and_then(|declared| {
@@ -68,6 +72,7 @@ impl FieldInfo {
             && part.is_formatted_text();
         Self {
             names,
+            part: part.clone(),
             field_type,
             typing,
             default,
@@ -76,6 +81,12 @@ impl FieldInfo {
             may_have_default,
             may_have_format,
         }
+    }
+
+    /// Whether a term that is stored for the omitted field may stand for a value with structs.
+    pub(crate) fn may_be_omitted_struct(&self, stored: &Term) -> bool {
+        matches!(self.field_type, FieldType::Enum(_) | FieldType::Other)
+            && (*stored == UNDEFINED || stored.is_nil() && !self.part.can_be_empty())
     }
 
     /// Whether a table's collation is more exact than the field's, because it stems from `#[derive(Record)]`. Only
@@ -115,19 +126,25 @@ impl FieldInfo {
 }
 
 /// Corrects the order of a field's structure with the order of its type.
-fn refine(order: Order, declared: &DeclaredField, compare: Compare) -> Comparison {
-    let verified = match declared.form {
-        _ if declared.has_custom_order => {
-            return Comparison {
-                collation: Collation::Plain,
-                decoded: Some(Decoded { compare, decides_equality: true }),
-                synonyms: None,
-            };
-        }
-        Some(form) => formats::matching_collation(&order.collation, form, compare),
-        None if order.is_uncertain => None,
-        None => Some(order.collation.clone()),
+fn refine(order: Order, part: &Part, declared: &DeclaredField, compare: Compare) -> Comparison {
+    let decoded = |collation, decides_equality| Comparison {
+        collation,
+        decoded: Some(Decoded { compare, decides_equality }),
+        synonyms: None,
     };
-    let decoded = verified.is_none().then_some(Decoded { compare, decides_equality: false });
-    Comparison { collation: verified.unwrap_or(order.collation), decoded, synonyms: None }
+    if declared.has_custom_order {
+        return decoded(Collation::Plain, true);
+    }
+    if let Some(form) = declared.form {
+        let verified = formats::matching_collation(&order.collation, form, compare);
+        return verified.map_or_else(|| decoded(order.collation, false), Comparison::from);
+    }
+    let own = declared.synonyms.filter(|_| order.has_unknown_type || order.has_unknown_text);
+    let verdict = own.map_or(Verdict::Agrees, |own| own_order::test(part, &order.collation, compare, own));
+    // The collation stays in either case, because it identifies the keys of existing tables.
+    if verdict != Verdict::Agrees || order.is_uncertain || order.has_unknown_text && !declared.has_text_order
+    {
+        return decoded(order.collation, verdict == Verdict::OtherEquality);
+    }
+    order.collation.into()
 }

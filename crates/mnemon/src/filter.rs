@@ -19,8 +19,11 @@ use crate::{Error, Table, codec};
 /// Values compare as they do in Rust, with two exceptions:
 ///
 /// - `lt`, `le`, `gt` and `ge` never match `None`.
-/// - Serde cannot see a handwritten `Ord`, so structs and enums compare as if it were derived. Mark the field with
-///   `#[custom_ord]` to compare decoded values instead. Its conditions then use no index.
+/// - Serde cannot see a handwritten `Ord`, so it is tested on samples. If it differs from a derived one only on rare values,
+///   mark the field with `#[custom_ord]`.
+///
+/// Ranges and sorting decode the values, and so use no index, if a type has its own order or is an unknown type that is
+/// stored as text. If such a type sorts as its text does, mark the field with `#[text_ord]`.
 pub struct Field<R, V> {
     pub(crate) id: FieldId,
     types: PhantomData<fn(R, V)>,

@@ -16,6 +16,7 @@ pub(crate) use unknown_fields::keep_unknown_fields;
 pub(crate) use variants::decode_term;
 
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use mnemon_table::TableError as Error;
@@ -27,7 +28,7 @@ use crate::field_info::{FieldInfo, fields_of};
 use crate::shape::names_of;
 
 /// Stored for an omitted field that would read `nil` as another value, as in an Erlang record.
-const UNDEFINED: Term = Term::atom("undefined");
+pub(crate) const UNDEFINED: Term = Term::atom("undefined");
 
 /// Serializes a value, with its fields in the order of their declaration.
 pub(crate) type Serializer<T> = fn(&T, &mut Notes) -> mnemon_term::Result<Record>;
@@ -46,6 +47,8 @@ pub(crate) struct Layout {
     is_regular: AtomicBool,
     /// For each field, the term that is stored when `skip_serializing_if` omits it.
     omitted: Vec<OnceLock<Term>>,
+    /// Set once one of those terms may stand for a struct.
+    has_omitted_structs: AtomicBool,
 }
 
 #[derive(PartialEq)]
@@ -88,6 +91,7 @@ impl Layout {
             has_hidden_parts: fields.iter().any(|field| field.has_hidden_parts),
             is_regular: AtomicBool::new(false),
             omitted: fields.iter().map(|_| OnceLock::new()).collect(),
+            has_omitted_structs: AtomicBool::new(false),
             fields,
         }
     }
@@ -118,6 +122,12 @@ impl Layout {
     /// Whether `skip_serializing_if` has omitted a field of some value.
     pub(crate) fn has_omitted_fields(&self) -> bool {
         self.omitted.iter().any(|term| term.get().is_some())
+    }
+
+    /// Whether a record without maps may yet be a value with structs.
+    #[inline]
+    pub(crate) fn has_omitted_structs(&self) -> bool {
+        self.has_omitted_structs.load(Relaxed)
     }
 
     /// The position of the first unknown attribute, if all later ones are unknown too.

@@ -3,14 +3,19 @@
 //! The type is deserialized from a probe that has no data, and its requests reveal its parts. This
 //! module does not read or write records.
 
+mod container;
 mod order;
 mod part;
 mod probe;
 mod sample;
+mod values;
 
+pub(crate) use container::Container;
 pub(crate) use order::Order;
 pub(crate) use part::{Part, names_of, parts_of};
+pub(crate) use probe::Names;
 pub(crate) use sample::sample_with_fields;
+pub(crate) use values::values_of;
 
 use mnemon_term::MAX_ARITY;
 use serde::de::DeserializeOwned;

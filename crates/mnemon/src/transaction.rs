@@ -136,7 +136,7 @@ impl Transaction {
         } else {
             self.0.read(table, &encoded.key()?).await?
         };
-        encoded.merge(stored.as_ref())
+        encoded.merge(table, stored.as_ref())
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.

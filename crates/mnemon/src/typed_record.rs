@@ -13,7 +13,8 @@ use crate::{Error, Node, Table, TableBuilder, Term, Transaction, codec, keys};
 /// The first field is the key, and may be marked with `#[key]`. [`Node::define`] creates an index for each field with
 /// `#[index]` or `#[unique]`. On the struct, `#[index(a, b)]` and `#[unique(a, b)]` declare composite indexes.
 /// Each field also gets a [`Field`](crate::Field) constant, named in upper case. `#[custom_ord]` makes its conditions
-/// use a handwritten `Ord`, and cannot be combined with `#[unique]`.
+/// use a handwritten `Ord`, and cannot be combined with `#[unique]`. `#[text_ord]` declares that a type sorts as the text
+/// that it is stored as.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

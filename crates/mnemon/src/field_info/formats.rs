@@ -2,12 +2,13 @@
 //!
 //! Sample values are stored through the field's own function. A collation is used only if it orders them as the type does.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, UNIX_EPOCH};
 
 use mnemon_table::join::StoredForm;
 use mnemon_table::query::Compare;
 use mnemon_term::{Collation, Term, to_term};
+
+use super::own_order::{are_in_order, sorted, stored};
 
 /// Fewer distinct samples are no evidence.
 const SAMPLES_MIN: usize = 4;
@@ -18,7 +19,7 @@ const TIMES: [&str; 7] =
     ["00:59:58", "09:10:09", "09:10:09.05", "09:10:09.5", "09:10:10", "10:09:00", "13:00:00"];
 const NUMBERS: [i64; 11] = [-10, -9, 0, 1, 2, 9, 10, 100, 256, 999_999_999, 1_000_000_000];
 const TEXTS: &str =
-    "a B ab 007 7 1.1 1.10 1.9 -1.5 9.0.0.2 10.0.0.1 10.0.0.9 10.0.0.10 200.0.0.1 ::1 ::f ::10 f::";
+    "a B ab a/b a-b 007 7 1.1 1.10 1.9 -1.5 9.0.0.2 10.0.0.1 10.0.0.9 10.0.0.10 200.0.0.1 ::1 ::f ::10 f::";
 
 /// Returns `None` if no collation has the order of the type, or if there are no samples of the type.
 pub(super) fn matching_collation(
@@ -26,22 +27,9 @@ pub(super) fn matching_collation(
     form: StoredForm,
     compare: Compare,
 ) -> Option<Collation> {
-    // The field's functions may panic on a value that the program never gives them, for example by overflowing.
-    let store = |sample: &Term| {
-        let convert = || (form.store)(sample.view()).filter(|of| compare(of.view(), of.view()).is_some());
-        catch_unwind(AssertUnwindSafe(convert)).ok().flatten()
-    };
-    let mut stored = Vec::from_iter(samples().iter().filter_map(store));
-    stored.sort();
-    stored.dedup();
+    let stored = stored(&samples(), form.store, compare);
     let agrees = |collation: &Collation| {
-        let mut sorted =
-            Vec::from_iter(stored.iter().map(|value| (collation.sort_bytes(value.view()), value)));
-        sorted.sort();
-        let agree = |pair: &[(Vec<u8>, &Term)]| {
-            compare(pair[0].1.view(), pair[1].1.view()) == Some(pair[0].0.cmp(&pair[1].0))
-        };
-        sorted.len() >= SAMPLES_MIN && sorted.windows(2).all(agree)
+        stored.len() >= SAMPLES_MIN && are_in_order(&sorted(&stored, collation), compare)
     };
     let candidates =
         [traced.clone(), Collation::Nullable, Collation::Decimal, Collation::ZonedTime, Collation::Address];

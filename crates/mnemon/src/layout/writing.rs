@@ -144,6 +144,9 @@ impl Serialized<'_> {
             if let Some(position) = positions(field).filter(|position| self.notes.skipped.contains(position))
             {
                 let term = self.term_for_omitted((field, position), positions)?;
+                if self.layout.fields[field].may_be_omitted_struct(&term) {
+                    self.layout.has_omitted_structs.store(true, Relaxed);
+                }
                 drop(omitted.set(term));
             }
         }

@@ -6,7 +6,7 @@
 use mnemon_term::{Collation, Member};
 
 use super::part::Part;
-use super::probe::{Form, Names, Request, Step, without_option};
+use super::probe::{Form, Names, Request, Step, crate_and_name};
 
 /// These limits bound the size of a schema. Parts beyond them have an unknown order.
 const LEVELS_MAX: usize = 10;
@@ -23,12 +23,22 @@ const TIME_TEXTS: [&str; 7] = [
     "2000-01-02T03:04:05+00:00[+00:00]",
 ];
 
+/// The crates whose types, if they are stored as text and not `well_known`, sort as that text.
+const TEXT_CRATES: [&str; 7] = ["alloc", "core", "compact_str", "smol_str", "ulid", "url", "uuid"];
+/// The other crates whose types have the order of their collations.
+const KNOWN_CRATES: [&str; 8] =
+    ["std", "bigdecimal", "chrono", "jiff", "mnemon_term", "rust_decimal", "serde_json", "time"];
+
 /// What serde reveals about the order of a field.
 #[derive(Default)]
 pub(crate) struct Order {
     pub(crate) collation: Collation,
     /// Whether the collation may disagree with a derived `Ord`.
     pub(crate) is_uncertain: bool,
+    /// Whether a part of an unknown type is stored as text, and so may have any order.
+    pub(crate) has_unknown_text: bool,
+    /// Whether a part has a type whose `Ord` may be handwritten.
+    pub(crate) has_unknown_type: bool,
     /// Whether a part is hidden. Serde buffers the content of `tag`, `untagged` and `flatten` before it reads it.
     pub(crate) has_hidden_parts: bool,
     /// Whether some values may not read back.
@@ -63,6 +73,8 @@ impl Tracer {
         self.parts += 1;
         let is_within_limits = self.parts <= PARTS_MAX && self.enclosing.len() < LEVELS_MAX;
         let Some(request) = part.request().filter(|_| is_within_limits) else { return self.hidden() };
+        self.found.has_unknown_type |=
+            !is_from(request.declared_type, &[&TEXT_CRATES[..], &KNOWN_CRATES].concat());
         let (read_type, is_reversed) = (request.read_type, is_reverse(request.declared_type));
         let repeated = self.enclosing.iter().position(|of| request.is_derived && of.read_type == read_type);
         self.enclosing.push(Enclosing { read_type, depth: self.depth, is_reversed });
@@ -133,7 +145,10 @@ impl Tracer {
         let mut element =
             |at| Box::new(self.inside(|tracer| tracer.collation(&part.child(Step::Element(at)))));
         match request.form {
-            Form::Unit | Form::Bool | Form::Int(..) | Form::Float | Form::Text | Form::Bytes => {
+            Form::Unit | Form::Bool | Form::Int(..) | Form::Float | Form::Bytes => Collation::Plain,
+            Form::Text => {
+                self.found.has_unknown_text |=
+                    !request.has_format() && !is_from(request.declared_type, &TEXT_CRATES);
                 Collation::Plain
             }
             Form::Map if !request.is_derived => Collation::Map(element(0), element(1)),
@@ -202,6 +217,13 @@ impl Tracer {
     }
 }
 
+/// Whether a type and its parameters are all primitive, or from these crates.
+fn is_from(type_name: &str, crates: &[&str]) -> bool {
+    let paths = type_name.split(|letter: char| !letter.is_alphanumeric() && letter != '_' && letter != ':');
+    !type_name.is_empty()
+        && paths.filter_map(|path| path.split_once("::")).all(|(krate, _)| crates.contains(&krate))
+}
+
 /// Whether a type is a `Reverse`, or a pointer to one.
 fn is_reverse(type_name: &str) -> bool {
     let is_pointer = |path: &&str| matches!(crate_and_name(path), Some(("alloc", "Box" | "Rc" | "Arc")));
@@ -210,10 +232,4 @@ fn is_reverse(type_name: &str) -> bool {
 
 fn member<C>(names: Names, content: C) -> Member<C> {
     Member { names: names.iter().map(|name| (*name).to_owned()).collect(), content }
-}
-
-/// The first and the last segment of a type's path. The modules between them are not stable.
-fn crate_and_name(type_name: &str) -> Option<(&str, &str)> {
-    let path = without_option(type_name).split('<').next()?;
-    Some((path.split_once("::")?.0, path.rsplit_once("::")?.1))
 }

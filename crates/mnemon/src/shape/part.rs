@@ -8,7 +8,7 @@ use super::probe::{Finding, Form, Names, Prober, Request, Step, probe};
 /// Maximum number of newtypes and options around a type.
 const WRAPPERS_MAX: usize = 16;
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Part {
     prober: Prober,
     path: Vec<Step<'static>>,
@@ -59,6 +59,11 @@ impl Part {
         listed.chunk_by(|one, other| identity(*one).is_some_and(|id| Some(id) == identity(*other))).collect()
     }
 
+    /// The fields of a struct or the variants of an enum, each with its name and aliases.
+    pub(super) fn named_children(&self, listed: Names) -> Vec<(Names, Self)> {
+        self.members(listed).into_iter().map(|names| (names, self.child(Step::Member(names[0])))).collect()
+    }
+
     /// The variants of an enum by their discriminants, which a derived `Ord` compares. They stay in the order of their
     /// declaration if one rejects all samples.
     pub(super) fn variants(&self, listed: Names) -> Vec<Names> {
@@ -74,6 +79,16 @@ impl Part {
 
     pub(crate) fn is_option(&self) -> bool {
         self.form() == Some(Form::Option)
+    }
+
+    /// Whether this is an option or a collection.
+    pub(crate) fn can_be_empty(&self) -> bool {
+        self.request().is_some_and(|request| match request.form {
+            Form::Option | Form::Sequence => true,
+            Form::Map => !request.is_derived,
+            Form::Newtype => self.child(Step::Element(0)).can_be_empty(),
+            _ => false,
+        })
     }
 
     /// Whether `#[serde(with)]` stores this part as text, which hides its type.
@@ -98,11 +113,7 @@ impl Part {
 pub(crate) fn parts_of<T: DeserializeOwned>() -> Vec<(Names, Part)> {
     let record = Part::record::<T>();
     match record.form() {
-        Some(Form::Struct(listed)) => record
-            .members(listed)
-            .into_iter()
-            .map(|names| (names, record.child(Step::Member(names[0]))))
-            .collect(),
+        Some(Form::Struct(listed)) => record.named_children(listed),
         Some(Form::Tuple(len)) => {
             (0..len).map(|at| (Names::default(), record.child(Step::Element(at)))).collect()
         }

@@ -13,13 +13,13 @@ use serde::de::{
 
 use super::sample::{Choices, Sample, Variant};
 
-pub(super) type Names = &'static [&'static str];
+pub(crate) type Names = &'static [&'static str];
 
 /// Follows a path through one type.
 pub(super) type Prober = fn(&[Step<'_>]) -> Finding;
 
 /// A step of a path. The last four kinds end it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Step<'s> {
     /// The content of an option or a newtype.
     Content,
@@ -292,6 +292,12 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 /// Removes an outer `Option` from the name of a type.
 pub(super) fn without_option(name: &str) -> &str {
     name.strip_prefix("core::option::Option<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(name)
+}
+
+/// The first and the last segment of a type's path. The modules between them are not stable.
+pub(super) fn crate_and_name(type_name: &str) -> Option<(&str, &str)> {
+    let path = without_option(type_name).split('<').next()?;
+    Some((path.split_once("::")?.0, path.rsplit_once("::")?.1))
 }
 
 impl<'de> MapAccess<'de> for Probe<'_> {

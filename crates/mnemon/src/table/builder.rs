@@ -142,6 +142,23 @@ impl<T> TableBuilder<T> {
         self
     }
 
+    /// Declares that the default of a field never changes. When the field is added to an existing table, its default is
+    /// stored for the records that older programs insert. `field` is the name that serde uses.
+    ///
+    /// Adding a field fails without this or [`varying_default`](Self::varying_default) if its default contains a number
+    /// above 1970, because it may then be the current time.
+    pub fn constant_default(mut self, field: impl Into<String>) -> Self {
+        self.options.defaults.insert(field.into(), true);
+        self
+    }
+
+    /// Declares that the default of a field depends on the time, the node or the like, so it must not be stored in advance.
+    /// Older programs insert `nil` instead; see `docs/how-to/deploying.md` in the repository.
+    pub fn varying_default(mut self, field: impl Into<String>) -> Self {
+        self.options.defaults.insert(field.into(), false);
+        self
+    }
+
     /// Adds a named migration, which converts every record of an existing table. List migrations oldest first.
     /// [`open_or_create`](crate::Node::open_or_create) applies the missing migrations, each atomically and once
     /// per cluster. A new table counts as having them all.

@@ -68,7 +68,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 {
                     return Ok(());
                 }
-                encoded.merge(self.table.local()?.dirty_read(&encoded.key()?)?.as_ref())?;
+                encoded.merge(&self.table, self.table.local()?.dirty_read(&encoded.key()?)?.as_ref())?;
             }
             self.table.local_without_quorum()?.dirty_write(encoded.prepared())
         })

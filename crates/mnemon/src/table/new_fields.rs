@@ -3,6 +3,7 @@
 //! The defaults are evaluated here and stored in the schema, for the records that older programs insert. The
 //! replicas of an eventual table, which may not have the type, also use them to extend their own records.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_table::query::Query;
@@ -18,22 +19,29 @@ use crate::field_info::fields_of;
 use crate::layout::Layout;
 use crate::shape::sample_with_fields;
 
+/// The year of the Unix epoch. The current time, in any unit or format, contains a larger number.
+const EPOCH_YEAR: u32 = 1970;
+
+/// Whether the default of a field is constant, for the fields for which the program has declared that.
+pub(super) type DeclaredDefaults = BTreeMap<String, bool>;
+
 /// Appends `fields` of `T`, with their defaults, to the records of the table whose schema is `old`.
 ///
 /// # Errors
 /// `Term` if a record is not a `T`; `Transforming` if the table has changed and the caller must retry;
-/// `Unsupported` if the table is eventual and a default is not constant.
+/// `Unsupported` if the table is eventual and a default is not constant; `BadSchema` if a default needs a declaration.
 pub(super) async fn add_fields<T>(
     catalog: &Arc<Catalog>,
     old: &Schema,
     fields: &[&'static str],
     definition: &Schema,
+    declared: &DeclaredDefaults,
 ) -> Result<(), Error>
 where
     T: Serialize + DeserializeOwned + 'static,
 {
     let schema = with_collations_of(definition, &extended(old, fields, definition)?, old.arity());
-    let defaults = constant_defaults::<T>(catalog, old, &schema).await;
+    let defaults = constant_defaults::<T>(catalog, old, &schema, declared).await;
     let schema = match &defaults {
         Ok(defaults) => schema.with_defaults(
             old,
@@ -93,11 +101,12 @@ fn extended(old: &Schema, fields: &[&'static str], definition: &Schema) -> Resul
 }
 
 /// Evaluates the defaults of the attributes that `schema` adds to `old`, on a stored record if there is one.
-/// A default is `None` if two evaluations differ.
+/// A default is `None` if it varies. Equal evaluations do not prove the opposite, because a clock may not have advanced.
 async fn constant_defaults<T>(
     catalog: &Catalog,
     old: &Schema,
     schema: &Schema,
+    declared: &DeclaredDefaults,
 ) -> Result<Vec<Option<Term>>, Error>
 where
     T: Serialize + DeserializeOwned,
@@ -118,9 +127,34 @@ where
         };
         Ok(target.write(&value)?.as_ref().to_terms()?.split_off(old.arity()))
     };
-    Ok(evaluate()?
+    let classify = |((first, second), field): ((Term, Term), &str)| match declared.get(field) {
+        Some(false) => Ok(None),
+        None if first == second && may_be_time(&first) => Err(Error::BadSchema(format!(
+            "cannot add the field {field:?} to table {name:?}: its default {first:?} may depend on the time, and older \
+             programs would insert it from now on; add `.constant_default({field:?})` or `.varying_default({field:?})` \
+             to the definition"
+        ))),
+        _ => Ok((first == second).then_some(first)),
+    };
+    evaluate()?
         .into_iter()
         .zip(evaluate()?)
-        .map(|(first, second)| (first == second).then_some(first))
-        .collect())
+        .zip(schema.field_names().split_off(old.arity()))
+        .map(classify)
+        .collect()
+}
+
+fn may_be_time(term: &Term) -> bool {
+    let is_large = |number: f64| number.abs() > f64::from(EPOCH_YEAR);
+    match term {
+        Term::Int(number) => number.unsigned_abs() > u64::from(EPOCH_YEAR),
+        Term::Float(number) => is_large(number.get()),
+        Term::Atom(_) => term.view().is_integer(),
+        Term::Binary(_) => term.as_str().is_none_or(|text| {
+            text.split(|letter: char| !letter.is_ascii_digit())
+                .any(|digits| digits.parse().is_ok_and(is_large))
+        }),
+        Term::Tuple(parts) | Term::List(parts) => parts.iter().any(may_be_time),
+        Term::Map(entries) => entries.iter().flat_map(<[_; 2]>::from).any(may_be_time),
+    }
 }

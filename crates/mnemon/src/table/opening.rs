@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::Table;
 use super::differences::{self, OnDifference, Setting};
 use super::migrations::{self, Migration};
-use super::new_fields::add_fields;
+use super::new_fields::{DeclaredDefaults, add_fields};
 use crate::audit::audited;
 use crate::decode_sample::DecodeSample;
 use crate::field_info::FieldInfo;
@@ -27,6 +27,7 @@ pub(super) struct OpenOptions {
     pub(super) on_difference: OnDifference,
     pub(super) removes_undeclared: bool,
     pub(super) migrations: Vec<Migration>,
+    pub(super) defaults: DeclaredDefaults,
 }
 
 /// Opens the table named by `definition`, and updates its fields, indexes and time to live to match.
@@ -64,7 +65,7 @@ where
     }
     match order_of::<T>(&schema) {
         Err(LayoutMismatch::NewFields(fields)) => {
-            let added = add_fields::<T>(catalog, &schema, &fields, definition).await;
+            let added = add_fields::<T>(catalog, &schema, &fields, definition, &options.defaults).await;
             added.map_err(|error| missing_default_error(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),

@@ -28,7 +28,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// [`Error::BadRecord`] if the value cannot be encoded or does not match the table's schema;
-    /// [`Error::ReadOnly`].
+    /// [`Error::BadSchema`] if the write could lose or misplace such fields; [`Error::ReadOnly`].
     #[doc(alias = "insert")]
     #[doc(alias = "set")]
     #[doc(alias = "put")]
@@ -266,7 +266,8 @@ fn merge_and_write<'w>(
     Box::pin(async move {
         let key = &encoded.key()?;
         let Some(catalog) = catalog else {
-            let merged = encoded.merged_with(table.read(key).await?.as_ref())?;
+            let merged =
+                table.read(key).await.and_then(|stored| encoded.merged_with(table, stored.as_ref()))?;
             let merged = Prepared::new(encoded.schema_epoch, merged.as_ref());
             return table.write_if(merged, ttl_ms, When::Always).await.map(drop);
         };
@@ -291,7 +292,7 @@ fn write_in_transaction<'w>(
             if table.shape() != encoded.shape || encoded.shape % 2 == 1 {
                 return Err(Error::Transforming(table.name()));
             }
-            let merged = encoded.merged_with(stored.as_ref())?;
+            let merged = encoded.merged_with(table, stored.as_ref())?;
             check_unique_values(&transaction, table, encoded).await?;
             transaction
                 .write_with_ttl(table, Prepared::new(schema_epoch, merged.as_ref()), ttl_ms)

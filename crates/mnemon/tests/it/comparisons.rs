@@ -1,6 +1,7 @@
 //! Every search agrees with Rust's own comparisons of the records that `serde_json` reads back.
 
 mod keys;
+mod own_orders;
 mod row;
 mod synonyms;
 mod values;

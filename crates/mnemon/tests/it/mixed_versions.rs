@@ -121,6 +121,33 @@ async fn a_release_after_a_rollback_adds_other_fields() {
 }
 
 #[tokio::test]
+async fn a_default_that_may_be_a_time_is_stored_only_if_it_is_declared_constant() {
+    static SECONDS: AtomicU32 = AtomicU32::new(1_800_000_000);
+    fn now() -> u32 {
+        SECONDS.load(Ordering::SeqCst)
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Stamped {
+        id: u32,
+        cents: i64,
+        #[serde(default = "now")]
+        created: u32,
+    }
+    let node = Node::builder().start().await.unwrap();
+    for (name, is_constant) in [("varying", false), ("constant", true)] {
+        let (old, open) =
+            (node.open_or_create::<Old>(name).await.unwrap(), || node.open_or_create::<Stamped>(name));
+        let undeclared = open().await;
+        assert!(matches!(undeclared, Err(Error::BadSchema(_))), "{undeclared:?}");
+        let new =
+            if is_constant { open().constant_default("created") } else { open().varying_default("created") };
+        let (new, added) = (new.await.unwrap(), SECONDS.fetch_add(60, Ordering::SeqCst));
+        old.write(&Old { id: 1, cents: 1 }).await.unwrap();
+        assert_eq!(new.read(&1).await.unwrap().unwrap().created, if is_constant { added } else { now() });
+    }
+}
+
+#[tokio::test]
 async fn a_transaction_fails_if_its_search_finds_an_undecodable_record() {
     let node = Node::builder().start().await.unwrap();
     let wide = node.create_table::<(u8, u64)>("t").await.unwrap();
