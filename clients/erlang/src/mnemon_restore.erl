@@ -1,6 +1,7 @@
 %% Restores tables from a backup, or loads them from a text file.
 %%
-%% The whole input is read and checked first. The records are then written in one transaction, if they fit.
+%% The whole input is read and checked first. The records are then written in one transaction. If they do not fit,
+%% a node collects them, and switches all tables at the end.
 -module(mnemon_restore).
 
 -export([run/2, load/1]).
@@ -55,11 +56,11 @@ load(Plans) ->
     Cleared = [Tab || {Tab, Operation, _, _} <- Plans, Operation =/= keep_tables],
     Items = [Item || {_, _, _, OfTable} <- Plans, Item <- OfTable],
     Count = length(Items) + lists:sum([mnemon_info:table(Tab, size) || Tab <- Cleared]),
-    Writes = case Count =< ?MAX_RECORDS andalso erlang:external_size(Items) =< ?MAX_BYTES of
-        true -> [{write, Cleared, Items}];
-        false -> [{Tab, clear_table} || Tab <- Cleared] ++ [{write, [], Batch} || Batch <- batches(Items)]
+    Write = case Count =< ?MAX_RECORDS andalso erlang:external_size(Items) =< ?MAX_BYTES of
+        true -> {write, Cleared, Items};
+        false -> {replace, Plans}
     end,
-    run_steps(Before ++ Writes ++ After, fun(Reason) -> Reason end).
+    run_steps(Before ++ [Write | After], fun(Reason) -> Reason end).
 
 %% Only a failure of the first step leaves everything unchanged.
 run_steps([], _Explain) ->
@@ -75,20 +76,36 @@ run_step({write, Cleared, Items}) ->
         _ = [mnemon:delete({Tab, Key}) || Tab <- Cleared, Key <- mnemon:all_keys(Tab)],
         lists:foreach(fun write/1, Items)
     end);
+run_step({replace, Plans}) when is_list(Plans) ->
+    try
+        {atomic, replace(Plans)}
+    catch
+        exit:{aborted, _} = Aborted -> Aborted
+    end;
 run_step({Tab, Change}) ->
     mnemon_schema:change(Tab, Change).
+
+replace(Plans) ->
+    Tables = [{mnemon_table:fetch(Tab), Operation, Items} || {Tab, Operation, _, Items} <- Plans],
+    Modes = [{Wire, case Operation of keep_tables -> keep; _ -> clear end} || {#{wire := Wire}, Operation, _} <- Tables],
+    {Reply, _} = mnemon_conversation:run(fun(Id) -> {restore_begin, Id, Modes} end, fun respond/2, Tables),
+    Tabs = [Tab || {Tab, _, _, _} <- Plans],
+    ok = mnemon_rpc:value(hd(Tabs), Reply),
+    lists:foreach(fun mnemon_schema:announce/1, Tabs).
+
+%% An empty batch ends a table.
+respond(_, [{_, _, []} | Tables]) ->
+    {[], Tables};
+respond(_, [{Def, Operation, Items} | Tables]) ->
+    Batch = within_limit(lists:sublist(Items, ?BATCH_RECORDS)),
+    Request = fun({_, Key}) -> {delete, Key}; (Record) -> mnemon_table:to_wire(Def, {write, Record}) end,
+    {lists:map(Request, Batch), [{Def, Operation, lists:nthtail(length(Batch), Items)} | Tables]}.
 
 write({Tab, Key}) ->
     mnemon:delete({Tab, Key});
 write(Item) ->
     #{name := Tab, record_name := Name} = mnemon_table:lookup(element(1, Item)),
     mnemon:write(Tab, setelement(1, Item, Name), write).
-
-batches([]) ->
-    [];
-batches(Items) ->
-    Batch = within_limit(lists:sublist(Items, ?BATCH_RECORDS)),
-    [Batch | batches(lists:nthtail(length(Batch), Items))].
 
 within_limit(Items) ->
     case length(Items) > 1 andalso erlang:external_size(Items) > ?MAX_BYTES of

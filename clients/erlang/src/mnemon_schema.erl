@@ -1,7 +1,7 @@
 %% Schema changes, with Mnesia's results and reasons.
 -module(mnemon_schema).
 
--export([change/2, wait/2]).
+-export([change/2, wait/2, announce/1]).
 
 -define(ATTEMPTS, 5).
 -define(WAIT_STEP_MS, 100).
@@ -31,6 +31,7 @@ change(Tab, Change, Attempts) ->
     end.
 
 %% The connected application nodes would otherwise use their cached definitions and mirrors for another second.
+-spec announce(atom()) -> ok.
 announce(Tab) ->
     Others = [Node || Node <- nodes(), not lists:member(Node, mnemon_app:setting(nodes, []))],
     Listed = try [Node || Others =/= [], Node <- mnemon_nodes:all()] catch exit:{aborted, _} -> [] end,

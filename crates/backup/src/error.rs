@@ -84,7 +84,7 @@ pub enum BackupError {
         /// The reason.
         cause: String,
     },
-    /// A restore stopped partway. Earlier tables are restored, and later tables are unchanged.
+    /// A restore stopped partway. The tables that it does not name are unchanged.
     #[error("the restore failed at table {table:?}: {cause}; tables already restored: {}; {}", list(.done), state(.sealed))]
     Incomplete {
         /// The table.
@@ -93,8 +93,7 @@ pub enum BackupError {
         cause: String,
         /// The tables that were restored.
         done: Vec<String>,
-        /// Whether the table may be partially restored. If not, it is unchanged. A partially restored local
-        /// table rejects writes until it is restored again, which a node with a data directory does at its next start.
+        /// Whether the table may be partially restored. If not, it is unchanged.
         sealed: bool,
     },
     /// A line of an import is invalid.
@@ -146,7 +145,7 @@ fn in_table(table: &Option<String>) -> String {
 
 fn state(sealed: &bool) -> &'static str {
     if *sealed {
-        "the failed table may be partly restored and may reject writes until it is restored again (a node with a data directory does this at its next start if the table is local)"
+        "the failed table may be partly restored; restore it again"
     } else {
         "the failed table is unchanged"
     }

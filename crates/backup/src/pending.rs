@@ -1,5 +1,4 @@
-//! The marker file for a restore that must run at the next start, either on request or because a crash
-//! interrupted the restore of a table.
+//! The marker file for a restore that must run at the next start.
 //!
 //! Invariants: while the marker exists, no client is served until the restore is done. The tables that it
 //! names are restored in full, so repeating the restore is idempotent.
@@ -7,14 +6,12 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use mnemon_disc::{Disc, volume};
-use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
 use crate::error::BackupError;
-use crate::restore::{Mode, RestoreJournal, RestorePlan};
+use crate::restore::RestorePlan;
 
 /// The name of the marker file in the data directory.
 pub const PENDING_FILE: &str = "restore-pending";
@@ -22,8 +19,6 @@ const DRAFT: &str = "restore-pending.draft";
 const FORMAT: u16 = 1;
 /// The maximum size of a valid marker file.
 const BYTES_MAX: u64 = 64 << 20;
-/// How long to wait for the rows of a restored table to become durable.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A restore that must run at the next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,26 +109,5 @@ impl Pending {
             }
             _ => Ok(()),
         }
-    }
-}
-
-/// Records in the marker file which existing table is being restored in place, so that the next start can
-/// finish the restore after a crash.
-pub(crate) struct MarkerJournal<'a> {
-    pub(crate) pending: &'a Pending,
-    pub(crate) catalog: &'a Catalog,
-    pub(crate) file: PathBuf,
-}
-
-impl RestoreJournal for MarkerJournal<'_> {
-    fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError> {
-        let plan = RestorePlan::only([table], mode);
-        self.pending.write(&PendingRestore::new(self.file.clone(), backup, plan))
-    }
-
-    fn end(&self) -> Result<(), BackupError> {
-        // The restored rows must be durable before the marker is removed.
-        self.catalog.sync(SYNC_TIMEOUT)?;
-        self.pending.remove()
     }
 }

@@ -1,9 +1,8 @@
-//! Restores a backup: the whole file is verified first, then the tables are filled one by one.
+//! Restores a backup: the whole file is verified first, and is then read again into a [`Restore`].
 //!
 //! Invariant: nothing is changed until every byte of the file is verified and every record is known to fit
-//! its destination table. Strong replicated tables, and created or recreated local ones, are filled separately
-//! and switched atomically. Other tables are filled in place (see `mnemon_table::BulkLoad`). The local tables of other
-//! nodes are restored last, and only then checked against those nodes' tables.
+//! its destination table. The local tables of other nodes are restored last, and only then checked against those
+//! nodes' tables.
 
 mod checking;
 mod forwarding;
@@ -13,18 +12,18 @@ mod plan;
 mod preview;
 mod renaming;
 
+use std::collections::BTreeSet;
 use std::io::Read;
 
 use mnemon_store::Row;
-use mnemon_table::schema::Schema;
-use mnemon_table::{BulkLoad, Catalog, Rekeying, RestoreInto, RowReplacement, TableError};
+use mnemon_table::{Catalog, Rekeying, Restore, RestoreInto, TableError};
 use serde::{Deserialize, Serialize};
 
 use crate::create::Progress;
 use crate::error::BackupError;
 use crate::format::BackedTable;
 use crate::reader::{BackupReader, Part};
-use checking::{Action, admit, check, decide};
+use checking::{Action, Checked, admit, check, decide};
 pub(crate) use checking::{check_caught_up, check_for_next_start};
 use homes::Homes;
 use plan::Partitions;
@@ -68,47 +67,27 @@ pub async fn restore<R: Read + Send>(
     plan: &RestorePlan,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
-    restore_noting(
-        (catalog, &catalog.router().member_name().unwrap_or_default()),
-        open,
-        plan,
-        progress,
-        &NoJournal,
-    )
-    .await
+    let node = catalog.router().member_name().unwrap_or_default();
+    restore_on((catalog, &node), open, plan, progress, Clients::Served).await
 }
 
-/// Records the progress of an in-place restore for crash recovery. `begin` is called before a table is
-/// modified, and what it records must survive a crash. `end` is called once the table is complete, though not
-/// necessarily durable.
-pub(crate) trait RestoreJournal: Sync {
-    fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError>;
-    fn end(&self) -> Result<(), BackupError>;
+/// Whether the node serves clients during a restore.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Clients {
+    Served,
+    /// The node is starting, and repeats the restore after a crash. It therefore need not keep the old rows.
+    Waiting,
 }
 
-/// Does not record restore progress. Used for tables that do not survive a crash, and for a restore that is
-/// being repeated after a crash.
-pub(crate) struct NoJournal;
-
-impl RestoreJournal for NoJournal {
-    fn begin(&self, _: [u8; 16], _: &str, _: Mode) -> Result<(), BackupError> {
-        Ok(())
-    }
-
-    fn end(&self) -> Result<(), BackupError> {
-        Ok(())
-    }
-}
-
-/// Like [`restore`], but reports each in-place restore to `notes` for crash recovery. `node` is this node's name.
-pub(crate) async fn restore_noting<R: Read + Send>(
+/// Like [`restore`]. `node` is this node's name.
+pub(crate) async fn restore_on<R: Read + Send>(
     (catalog, node): (&Catalog, &str),
     open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
     progress: &Progress,
-    notes: &dyn RestoreJournal,
+    clients: Clients,
 ) -> Result<Restored, BackupError> {
-    restore_into((catalog, None, node), open, plan, progress, notes).await
+    restore_into((catalog, None, node), open, plan, progress, clients).await
 }
 
 /// Without `homes`, the tables return to their nodes under their own names.
@@ -117,7 +96,7 @@ async fn restore_into<R: Read + Send>(
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
     progress: &Progress,
-    notes: &dyn RestoreJournal,
+    clients: Clients,
 ) -> Result<Restored, BackupError> {
     let reader = open()?;
     let id = reader.header().id;
@@ -143,27 +122,40 @@ async fn restore_into<R: Read + Send>(
         Some(homes) => homes,
         None => Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?,
     };
-    let epoch = catalog.schema_epoch();
-    check(catalog, reader, (plan, homes), progress)?;
+    let checked = check(catalog, reader, (plan, homes), progress)?;
     progress.begin_second_pass();
-    let reader = reopen()?;
-    let restored = Restored::default();
     let mut run = Run {
         catalog,
-        epoch,
-        reader,
+        reader: reopen()?,
         plan,
         homes,
         partitions,
         progress,
-        notes,
-        restored,
-        filling: Filling::Separately,
+        checked: &checked,
+        restore: Restore::new(catalog.admin()),
+        created: BTreeSet::new(),
+        label: String::new(),
+        has_dropped: false,
+        filled: Vec::new(),
+        skipped: Vec::new(),
     };
-    match run.all_tables(reopen).await {
-        Ok(()) => Ok(run.restored),
-        Err(Stop { table, cause, sealed }) if !run.restored.tables.is_empty() || sealed => {
-            let done = run.restored.tables.into_iter().map(|table| table.name).collect();
+    let result = run.all_tables(clients).await;
+    let Run { restore, label: table, has_dropped, mut filled, skipped, .. } = run;
+    filled.retain(|(name, _)| restore.done().contains(name));
+    let mut restored = Restored { tables: filled.into_iter().map(|(_, table)| table).collect(), skipped };
+    let sealed = has_dropped || restore.is_half_filled();
+    restore.close().await;
+    let result = match result {
+        // The local tables of other nodes come last, so that a failure there does not affect the replicated ones.
+        Ok(()) => {
+            forwarding::restore_on_other_nodes(reopen, (plan, homes), catalog.limits(), &mut restored).await
+        }
+        Err(cause) => Err(Stop { table, cause, sealed }),
+    };
+    match result {
+        Ok(()) => Ok(restored),
+        Err(Stop { table, cause, sealed }) if !restored.tables.is_empty() || sealed => {
+            let done = restored.tables.into_iter().map(|table| table.name).collect();
             Err(BackupError::Incomplete { table, cause: cause.to_string(), done, sealed })
         }
         Err(Stop { cause, .. }) => Err(cause),
@@ -180,213 +172,99 @@ struct Stop {
 /// A restore in progress.
 struct Run<'r, R> {
     catalog: &'r Catalog,
-    /// The schema epoch from before the backup's records were validated. Used to detect schema changes since
-    /// then.
-    epoch: u64,
     reader: BackupReader<R>,
     plan: &'r RestorePlan,
     homes: &'r Homes,
     partitions: &'r Partitions,
     progress: &'r Progress,
-    notes: &'r dyn RestoreJournal,
-    restored: Restored,
-    filling: Filling,
-}
-
-/// How the current table receives its rows.
-enum Filling {
-    Separately,
-    /// In place. The table stays write-locked if the restore fails after its first change.
-    UnderLock,
-    /// In place, by ordinary commits, or after the lost table was dropped.
-    ByCommits,
+    checked: &'r [Checked],
+    restore: Restore<'r>,
+    /// The missing tables that were created empty.
+    created: BTreeSet<String>,
+    /// The table that an error concerns.
+    label: String,
+    /// Whether a lost table was dropped.
+    has_dropped: bool,
+    /// The tables that have received their rows, each with its name on this node.
+    filled: Vec<(String, RestoredTable)>,
+    skipped: Vec<String>,
 }
 
 impl<R: Read> Run<'_, R> {
-    /// Restores the local tables of other nodes last, so that a failure there does not affect the replicated ones.
-    async fn all_tables(
-        &mut self,
-        reopen: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
-    ) -> Result<(), Stop> {
-        while self.next_table().await? {}
-        forwarding::restore_on_other_nodes(
-            reopen,
-            (self.plan, self.homes),
-            self.catalog.limits(),
-            &mut self.restored,
-        )
-        .await
-    }
-
-    /// Restores the next table of the file. Returns `false` at the end of the file.
-    async fn next_table(&mut self) -> Result<bool, Stop> {
-        let stop = |table: &str, cause, sealed| Stop { table: table.to_owned(), cause, sealed };
-        let table = match self.reader.next_part() {
-            Ok(Some(Part::Table(table))) => table,
+    async fn all_tables(&mut self, clients: Clients) -> Result<(), BackupError> {
+        for checked in self.checked {
+            checked.table.name().clone_into(&mut self.label);
+            self.prepare(checked, clients).await?;
+        }
+        while let Some(part) = self.reader.next_part()? {
             // Ignore the rows and the end block of a skipped table.
-            Ok(Some(_)) => return Ok(true),
-            Ok(None) => return Ok(false),
-            Err(cause) => return Err(stop("", cause, false)),
+            if let Part::Table(table) = part {
+                self.reader.label().clone_into(&mut self.label);
+                self.fill(*table).await?;
+            }
+        }
+        let switched = self.restore.switch().await;
+        let done = self.restore.done();
+        if let Some((_, table)) = self.filled.iter().find(|(name, _)| !done.contains(name)) {
+            self.label.clone_from(&table.name);
+        }
+        Ok(switched?)
+    }
+
+    /// Drops a lost table, gives an unused database the layout that it had, and lets the restore create a missing table.
+    async fn prepare(
+        &mut self,
+        Checked { table, action }: &Checked,
+        clients: Clients,
+    ) -> Result<(), BackupError> {
+        let admin = self.catalog.admin();
+        let dropped = admin.drop_if_lost(table.name()).await;
+        self.has_dropped |= matches!(dropped, Ok(true) | Err(TableError::OutcomeUnknown(_)));
+        dropped?;
+        if table.database && admin.should_place_database(&table.schema).await {
+            admin.place_database(&table.schema).await?;
+        }
+        if !table.database && self.restore.prepare(&table.schema).await? {
+            self.created.insert(table.name().to_owned());
+        }
+        // A unique index may still reject the backup. A table that cannot be cleared only needs more memory.
+        if let (Clients::Waiting, Action::Existing { clear: true, schema, .. }) = (clients, action)
+            && !schema.has_unique_index()
+        {
+            drop(self.catalog.get(table.name())?.clear().await);
+        }
+        Ok(())
+    }
+
+    /// Passes the rows of a table to the restore, unless the table is skipped.
+    async fn fill(&mut self, table: BackedTable) -> Result<(), BackupError> {
+        let (table, mode) = self.homes.adapt(self.catalog, &self.label, table, self.plan)?;
+        let (name, is_created) = (table.name(), mode != Mode::Skip && self.created.remove(table.name()));
+        let action = match self.restore.schema_of(name) {
+            // The tables of several nodes are merged.
+            Some(schema) if mode != Mode::Skip => Action::merging(schema),
+            _ if is_created => Action::existing(&*self.catalog.get(name)?, true),
+            _ => decide(self.catalog, &table, mode)?,
         };
-        let name = self.reader.label().to_owned();
-        let prepared = self.prepare(*table).await;
-        let (table, mode, action) =
-            prepared.map_err(|cause| stop(&name, cause, self.is_half_filled(&name)))?;
-        let (filled, made) = match &action {
+        let (schema, into) = match &action {
             Action::Skip => {
-                self.restored.skipped.extend(self.homes.other_node(&name).is_none().then_some(name));
-                return Ok(true);
+                self.skipped.extend(self.homes.other_node(&self.label).is_none().then(|| self.label.clone()));
+                return Ok(());
             }
-            Action::Aside { replaces } => (self.fill_aside(&table, &action).await, !replaces),
-            Action::InPlace { clear, .. } => (self.fill_in_place(&table, &action, *clear).await, false),
+            Action::New { .. } => (&table.schema, RestoreInto::NewTable),
+            Action::Existing { clear: true, schema, .. } => (&**schema, RestoreInto::EmptyTable),
+            Action::Existing { schema, .. } => (&**schema, RestoreInto::PresentRows),
         };
-        let rows = filled.map_err(|cause| stop(&name, cause, self.is_half_filled(table.name())))?;
-        self.filling = Filling::Separately;
-        self.restored.tables.push(RestoredTable { mode, name, made, rows });
-        Ok(true)
-    }
-
-    /// Decides how the current table is restored. A lost table is dropped first, and an unused database gets the
-    /// layout that it had.
-    async fn prepare(&mut self, table: BackedTable) -> Result<(BackedTable, Mode, Action), BackupError> {
-        let (table, mode) = self.homes.adapt(self.catalog, self.reader.label(), table, self.plan)?;
-        if mode != Mode::Skip {
-            let dropped = self.catalog.admin().drop_if_lost(table.name()).await;
-            if matches!(dropped, Ok(true) | Err(TableError::OutcomeUnknown(_))) {
-                self.filling = Filling::ByCommits;
-            }
-            dropped?;
+        self.checked.iter().try_for_each(|checked| checked.check_unchanged(schema))?;
+        self.restore.begin(schema, into, self.partitions.get(name).map_or(&[], Vec::as_slice)).await?;
+        let (mut rows, mut rekeying) = (0, action.rekeying(&table));
+        while let Some(batch) = self.next_rows(&table, &action, &mut rekeying, rows)? {
+            rows += self.restore.put(batch).await?;
         }
-        if mode != Mode::Skip
-            && table.database
-            && self.catalog.admin().should_place_database(&table.schema).await
-        {
-            self.catalog.admin().place_database(&table.schema).await?;
-        }
-        decide(self.catalog, &table, mode).map(|action| (table, mode, action))
-    }
-
-    /// Whether a failed restore has left the current table with only some of its rows.
-    fn is_half_filled(&self, name: &str) -> bool {
-        match self.filling {
-            Filling::Separately => false,
-            Filling::UnderLock => {
-                self.catalog.directory().replica(name).is_ok_and(|table| table.is_write_locked())
-            }
-            Filling::ByCommits => true,
-        }
-    }
-
-    async fn fill_aside(&mut self, table: &BackedTable, action: &Action) -> Result<u64, BackupError> {
-        if let Some(replacement) =
-            self.catalog.admin().replace_rows(&table.schema, RestoreInto::NewTable).await?
-        {
-            return self.replace(replacement, table, action).await;
-        }
-        let mut bulk_load = self.catalog.admin().bulk_load_aside(table.schema.clone()).await?;
-        if bulk_load.is_elsewhere() {
-            // The table was created empty on its nodes, and is already visible.
-            let action = Action::in_place(bulk_load.table(), true);
-            drop(bulk_load);
-            let filled = self.fill_in_place(table, &action, true).await;
-            if filled.is_err() && self.catalog.admin().drop_table(table.name()).await.is_ok() {
-                self.filling = Filling::Separately;
-            }
-            return filled;
-        }
-        let rows = self.fill(&mut bulk_load, table, action).await?;
-        bulk_load.finish().await?;
-        Ok(rows)
-    }
-
-    async fn replace(
-        &mut self,
-        replacement: RowReplacement,
-        table: &BackedTable,
-        action: &Action,
-    ) -> Result<u64, BackupError> {
-        let (mut count, mut rekeying) = (0, action.rekeying(table));
-        loop {
-            let rows = match self.next_rows(table, action, &mut rekeying, count) {
-                Ok(Some(rows)) => rows,
-                Ok(None) => break,
-                Err(cause) => {
-                    replacement.abandon().await;
-                    return Err(cause);
-                }
-            };
-            count += rows.len() as u64;
-            if !replacement.put(rows).await {
-                break;
-            }
-        }
-        replacement.finish().await?;
-        Ok(count)
-    }
-
-    async fn fill_in_place(
-        &mut self,
-        table: &BackedTable,
-        action: &Action,
-        clear: bool,
-    ) -> Result<u64, BackupError> {
-        let into = if clear { RestoreInto::EmptyTable } else { RestoreInto::PresentRows };
-        if let Action::InPlace { schema, .. } = action
-            && !self.partitions.contains_key(table.name())
-            && let Some(replacement) = self.catalog.admin().replace_rows(schema, into).await?
-        {
-            return self.replace(replacement, table, action).await;
-        }
-        if let Action::InPlace { schema, .. } = action
-            && let Some(mut successor) = self.catalog.admin().bulk_load_successor(schema, !clear).await?
-        {
-            let rows = self.fill(&mut successor, table, action).await?;
-            return Ok(successor.finish().await.map(|_| rows)?);
-        }
-        let mut bulk_load = self.catalog.admin().bulk_load_in_place(table.name()).await?;
-        let has_attributes = |schema: &Schema| {
-            let present = bulk_load.table().schema();
-            present.has_records_of(schema)
-                && present.index_specs().iter().all(|index| !index.is_unique || schema.has_index(index))
-        };
-        let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
-        if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
-            // The schema changed after the backup was validated against it. Nothing has been written yet, and
-            // the bulk load prevents further schema changes, so this one check is enough.
-            let cause =
-                "the table was changed while the backup was being verified; retry the restore".to_owned();
-            return Err(BackupError::Misfit { table: table.name().to_owned(), cause });
-        }
-        // Write a restore marker only for local tables. A replicated table cannot be restored at the next
-        // start, and other nodes may have written to it by then.
-        let notes: &dyn RestoreJournal = if bulk_load.is_elsewhere() { &NoJournal } else { self.notes };
-        notes.begin(self.reader.header().id, self.reader.label(), self.plan.mode_of(self.reader.label()))?;
-        self.filling = if bulk_load.is_elsewhere() { Filling::ByCommits } else { Filling::UnderLock };
-        bulk_load.select_partitions(self.partitions.get(table.name()).map_or(&[], Vec::as_slice)).await?;
-        if clear {
-            bulk_load.clear().await?;
-        }
-        let rows = self.fill(&mut bulk_load, table, action).await?;
-        // Remove the marker before allowing writes. Otherwise a restart would repeat the restore and discard
-        // those writes.
-        notes.end()?;
-        bulk_load.finish().await?;
-        Ok(rows)
-    }
-
-    async fn fill(
-        &mut self,
-        bulk_load: &mut BulkLoad<'_>,
-        table: &BackedTable,
-        action: &Action,
-    ) -> Result<u64, BackupError> {
-        let (mut count, mut rekeying) = (0, action.rekeying(table));
-        while let Some(mut rows) = self.next_rows(table, action, &mut rekeying, count)? {
-            rows.retain(|row| bulk_load.selects(row));
-            bulk_load.put(&rows).await?;
-            count += rows.len() as u64;
-        }
-        Ok(count)
+        self.restore.end().await?;
+        let made = is_created || matches!(action, Action::New { replaces: false });
+        self.filled.push((name.to_owned(), RestoredTable { name: self.label.clone(), mode, made, rows }));
+        Ok(())
     }
 
     /// Reports that `done` rows of the current table are loaded, and returns its next rows, if there are any.

@@ -85,7 +85,7 @@ impl Conversations {
         let id = parse_id(id)?;
         let slot = self.slots.clone().try_acquire_owned().map_err(|_| {
             let text = format!(
-                "this node already runs {MAX_CONVERSATIONS} transformations and snapshots; retry later"
+                "this node already runs {MAX_CONVERSATIONS} transformations, snapshots and restores; retry later"
             );
             ErrorReply::new(Reason::Overloaded, text)
         })?;

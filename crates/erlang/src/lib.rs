@@ -68,6 +68,7 @@ mod read;
 mod reason;
 mod registration;
 mod reply;
+mod restore;
 mod rights;
 mod schema;
 mod search;

@@ -40,7 +40,7 @@ impl<'r> Request<'r> {
         let (mut meter, mut waits) = (WaitMeter::default(), WaitTimes::default());
         let result = poll_fn(|context| meter.poll(&mut waits, || work.as_mut().poll(context))).await;
         if let Some(pending) = pending {
-            let success = if self.verb == "transform_begin" { "started" } else { "ok" };
+            let success = if self.verb.ends_with("_begin") { "started" } else { "ok" };
             pending.end(result.as_ref().map_or_else(|refusal| refusal.reason.atom(), |_| success));
         }
         if let Some(weight) = diagnostics::sample().filter(|_| result.is_ok()) {
@@ -106,7 +106,7 @@ fn subject(table: &Term, verb: &str, args: &[Term]) -> Option<(String, Option<St
 
 fn is_audited(verb: &str) -> bool {
     let verb = verb.strip_prefix("dirty_").unwrap_or(verb);
-    matches!(verb, "create_table" | "delete_table" | "clear_table" | "move_table_copy")
+    matches!(verb, "create_table" | "delete_table" | "clear_table" | "move_table_copy" | "restore_begin")
         || ["add_table_", "del_table_", "change_table_", "transform_"]
             .iter()
             .any(|start| verb.starts_with(start))

@@ -17,7 +17,7 @@ use crate::rights::Rights;
 use crate::subscriptions::{self, Subscriptions};
 use crate::transaction::open::OpenAttempts;
 use crate::write::Write;
-use crate::{application_nodes, locks, schema, snapshot, transaction};
+use crate::{application_nodes, locks, restore, schema, snapshot, transaction};
 
 /// The names of the per-table requests, for error messages.
 const TABLE_REQUESTS: &str = "read, read_many, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
@@ -26,7 +26,7 @@ const TABLE_REQUESTS: &str = "read, read_many, write, insert_new, delete, delete
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, \
                                transaction_open, transaction_next, transaction_close, transaction_commit, transaction_begin, \
                                transaction_finish, transaction_groups, transaction_outcome, lock, renew_locks, unlock, system_info, \
-                               application_nodes, put_application_node, snapshot_begin, continue, add_table_copy, \
+                               application_nodes, put_application_node, snapshot_begin, restore_begin, continue, add_table_copy, \
                                del_table_copy, move_table_copy, change_table_copy_type, change_table_access_mode, \
                                change_table_load_order, change_table_annotation, change_table_partitions, \
                                transform_table, transform_begin";
@@ -225,6 +225,7 @@ impl Tables {
             ("application_nodes", []) => application_nodes::list(self).await,
             ("put_application_node", [node, kind]) => application_nodes::put(self, node, kind).await,
             ("snapshot_begin", [id, Term::List(names)]) => snapshot::begin(self, id, names).await,
+            ("restore_begin", [id, Term::List(plans)]) => restore::begin(self, id, plans).await,
             ("continue", [id, response]) => self.conversations.resume(id, response).await,
             _ => match (schema::request(self, verb, args).await?, args.split_first()) {
                 (Some(answer), _) => Ok(answer),

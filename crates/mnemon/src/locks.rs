@@ -1,13 +1,15 @@
 //! Locks with leases and fencing tokens, stored in a table.
 //!
 //! A held lock is a record with a time to live. Tokens come from a fixed number of counters in the same table, so a
-//! released lock leaves nothing behind.
+//! released lock leaves nothing behind. A counter never lags behind the table's time, so tokens also increase after the
+//! table has lost rows.
 
 mod election;
 
 use std::pin::pin;
 use std::time::Duration;
 
+use mnemon_table::schema::Schema;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -15,6 +17,8 @@ use crate::{Durability, Error, Node, OnDifference, Storage, Table, Transaction};
 
 /// Part of the stored format: a name must always use the same counter.
 const COUNTERS: u8 = 64;
+/// A counter that gives out fewer tokens per millisecond than this stays behind the next millisecond's.
+const TOKENS_PER_MS: u64 = 1_000;
 /// How often a waiter checks whether a lock is free.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -69,7 +73,8 @@ pub struct Lock {
 
 impl Node {
     /// Opens or creates a table of locks. It is stored on all nodes of a cluster, and on disk if the node has a data
-    /// directory. Tokens increase for as long as the table is not cleared, restored or lost.
+    /// directory. A restore leaves it unchanged. If it is cleared or lost, its locks are released, and tokens still
+    /// increase unless the clock has stepped back.
     ///
     /// # Errors
     /// Same as [`open_or_create`](Self::open_or_create).
@@ -82,7 +87,14 @@ impl Node {
         if self.cluster_addr().is_some() {
             table = table.copies(crate::Placement::All);
         }
-        Ok(Locks { node: self.clone(), table: table.await? })
+        let table: Table<Entry> = table.await?;
+        if table.untyped().schema().annotation().is_none() {
+            self.catalog()
+                .admin()
+                .change_table_annotation(&table.name(), "", Schema::LOCKS_ANNOTATION)
+                .await?;
+        }
+        Ok(Locks { node: self.clone(), table })
     }
 }
 
@@ -105,7 +117,8 @@ impl Locks {
         if transaction.read(&self.table, name).await?.is_some() {
             return Ok(None);
         }
-        let token = transaction.read(&self.table, &counter).await?.map_or(0, |last| last.token) + 1;
+        let next = transaction.read(&self.table, &counter).await?.map_or(0, |last| last.token) + 1;
+        let token = next.max(self.table.untyped().now_ms().saturating_mul(TOKENS_PER_MS));
         let lock = Lock { locks: self.clone(), name: name.to_owned(), token, lease };
         transaction.write(&self.table, &Entry { name: counter, token }).await?;
         transaction.write_with_ttl(&self.table, &lock.entry(), lease).await.map(|()| Some(lock))

@@ -230,7 +230,10 @@ impl<'a> DecodedEntry<'a> {
         };
         let is_quick = |commit: &Commit<'_>| {
             commit.ops.iter().all(|op| is_simple(&op.op))
-                && !commit.checks.iter().any(|check| matches!(check, Check::Scan { .. }))
+                && !commit
+                    .checks
+                    .iter()
+                    .any(|check| matches!(check, Check::Scan { .. } | Check::Successor { .. }))
         };
         self.proposals.iter().all(|(_, body)| match body {
             DecodedBody::Write(write, _) => is_simple(&write.op),

@@ -9,6 +9,7 @@ mod lock_table;
 mod membership;
 mod proposers;
 mod recent_writes;
+mod switches;
 mod transactions;
 
 use std::collections::BTreeMap;

@@ -285,8 +285,9 @@ impl Store {
         if report.holds_log || !skipped_tables.is_empty() {
             log_from = log_from.min(directory.manifest().log_from);
         }
-        journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
+        // The image may show a part of a switch, so the sync must include that entry.
         let image = self.image(&snapshot, change);
+        journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         job.decide()?;
         let meta = image.encode()?;
         publish(directory, log_from, &refs, &meta)?;

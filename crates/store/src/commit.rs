@@ -108,6 +108,25 @@ pub enum Check<'a> {
         /// The pipeline.
         id: u64,
     },
+    /// The table is still reserved, and its predecessor still fenced. The group checks this before the commit reaches
+    /// the store, and opens the table when it applies the commit. Only in a two-phase commit, from format level 19.
+    Successor {
+        /// The reserved table.
+        table: TableId,
+        /// The table that it replaces, unless it is new.
+        replaces: Option<Predecessor>,
+    },
+}
+
+/// The table that a [`Check::Successor`] replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// The fenced table.
+    pub table: TableId,
+    /// The ID of its fence.
+    pub fence: u64,
+    /// Whether it stays, and takes over the successor's rows. The ID of a database is fixed.
+    pub keeps_id: bool,
 }
 
 impl Check<'_> {
@@ -129,6 +148,7 @@ impl Check<'_> {
             | Self::Unused { table, .. }
             | Self::Request { table, .. }
             | Self::Pipeline { table, .. }
+            | Self::Successor { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }
@@ -189,6 +209,14 @@ impl<'a> Commit<'a> {
     pub fn requests(&self) -> impl Iterator<Item = (RequestId, &ReplySource)> {
         self.checks.iter().filter_map(|check| match check {
             Check::Request { id, reply, .. } => Some((*id, reply)),
+            _ => None,
+        })
+    }
+
+    /// The contents of each [`Check::Successor`].
+    pub fn successors(&self) -> impl Iterator<Item = (TableId, Option<Predecessor>)> {
+        self.checks.iter().filter_map(|check| match *check {
+            Check::Successor { table, replaces } => Some((table, replaces)),
             _ => None,
         })
     }

@@ -6,6 +6,7 @@ mod long;
 mod row;
 mod scanned;
 mod swap;
+mod switch;
 mod unique;
 
 use long::LongCommit;
@@ -117,6 +118,7 @@ impl Store {
         held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
         held.check_unique(commit, &locations.ops)?;
+        held.check_swaps_writable(commit, &locations)?;
         held.prepare_swaps(commit, &locations, self.clock())?;
         if commit.with_before {
             self.announce_snapshot();
@@ -290,6 +292,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Locked { .. }
                 | Check::Request { .. }
                 | Check::Pipeline { .. }
+                | Check::Successor { .. }
                 | Check::Unused { .. }
                 | Check::SchemaEpoch { .. } => {}
             }

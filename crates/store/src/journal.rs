@@ -142,6 +142,29 @@ impl Journal {
         self.reserve(SmallVec::new(), &EntryRef::Schema(change), Durability::Commit, purpose)
     }
 
+    /// Prepares the log entry for [`Store::switch`]. `copies` are the replicas that `swaps` refers to. The switch of a
+    /// single table uses the kinds of entries that earlier versions can read.
+    ///
+    /// # Errors
+    /// `DiscFull`, `Disc`.
+    pub(crate) fn begin_switch<'j>(
+        &'j self,
+        swaps: &Commit<'_>,
+        copies: &[&'j TableReplica],
+        changes: &[SchemaChange],
+    ) -> Result<Option<PendingEntry<'j>>, StoreError> {
+        let on_disc: SmallVec<_, 2> = copies.iter().copied().filter(|copy| copy.disc().is_some()).collect();
+        let logged = swaps.ops.iter().filter(|op| on_disc.iter().any(|copy| copy.id() == op.table));
+        let ops = Vec::from_iter(logged.map(|op| OpRef { table: op.table, op: &op.op }));
+        let entry = match (changes, ops.is_empty()) {
+            ([], true) => return Ok(None),
+            ([change], true) => EntryRef::Schema(change),
+            ([], false) => EntryRef::Commit { time_ms: swaps.time_ms, ops },
+            _ => EntryRef::Switch { time_ms: swaps.time_ms, ops, changes },
+        };
+        self.reserve(on_disc, &entry, Durability::Commit, Purpose::Write).map(Some)
+    }
+
     fn reserve<'j>(
         &'j self,
         copies: SmallVec<&'j TableReplica, 2>,

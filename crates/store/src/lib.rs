@@ -112,7 +112,7 @@ pub use checkpoint::patch::{SavedTable, TableFiles};
 pub use checkpoint::schedule::{Backlog, CheckpointSchedule};
 pub use clock::{Clock, ClockEvent, ClockStatus, ManualClock, SystemClock};
 pub use collection::Collection;
-pub use commit::{Applied, Before, Check, Commit, Seen, TableOp};
+pub use commit::{Applied, Before, Check, Commit, Predecessor, Seen, TableOp};
 pub use config::{Counters, StoreConfig};
 pub use copy::{TableOptions, TableReplica};
 pub use disc_only::{FlushReport, MAX_KEY_BYTES, SHORT_RECORD_BYTES, SavedRows};

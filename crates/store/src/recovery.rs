@@ -257,18 +257,17 @@ impl Store {
         }
         let (clock, entry) = entry::decode(bytes)?;
         replay.clock = replay.clock.max(clock);
-        match entry {
-            Entry::Commit { time_ms, ops } => {
-                if clock > replay.time.0 {
-                    replay.time = (clock, time_ms);
-                }
-                let is_carried = record.stream == CARRIED_STREAM;
-                let logged = LoggedCommit { clock, location: record.location, ops, is_carried };
-                self.queue_commit(&logged, replay);
-                Ok(())
-            }
-            Entry::Schema(change) => self.replay_schema(&change, replay),
+        let (time_ms, ops, changes) = match entry {
+            Entry::Commit { time_ms, ops } => (time_ms, ops, Vec::new()),
+            Entry::Switch { time_ms, ops, changes } => (time_ms, ops, changes),
+            Entry::Schema(change) => return self.replay_schema(&change, replay),
+        };
+        if clock > replay.time.0 {
+            replay.time = (clock, time_ms);
         }
+        let is_carried = record.stream == CARRIED_STREAM;
+        self.queue_commit(&LoggedCommit { clock, location: record.location, ops, is_carried }, replay);
+        changes.iter().filter(|_| !is_carried).try_for_each(|change| self.replay_schema(change, replay))
     }
 
     /// Queues a commit for each of its tables that does not contain it yet.

@@ -16,19 +16,20 @@ pub use allocator::{GroupAllocator, GroupPlace};
 pub use alter::record_change::RecordChange;
 pub use alter::settings::{Bound, Mark};
 pub use alter::storage::StorageController;
-pub use backup::bulk_load::BulkLoad;
 pub use backup::cut::{Cut, CutRows, CutTable, RowPart};
 pub use backup::snapshot::{CatalogSnapshot, Pages, TableSnapshot};
 pub use default_copies::{DefaultCopies, LocalKeys};
 pub use jobs::changes::TableChange;
 pub use migration::copy_change::CopyChange;
-pub use migration::{LayoutChange, RestoreInto, RowReplacement};
+pub use migration::{LayoutChange, Restore, RestoreInto};
 pub use repair::missing_tables::MissingTable;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::Guard;
 use mnemon_derive::ThreadSafe;
+use mnemon_store::TableId;
 
 use crate::directory::{Directory, Groups, LocalGroup, SharedDirectory};
 use crate::error::TableError;
@@ -44,6 +45,8 @@ pub struct Admin {
     /// Serializes schema changes. An async mutex, so that waiting does not block a worker thread.
     changing: tokio::sync::Mutex<()>,
     in_progress: Changes,
+    /// For each local database that was restored, the hidden table whose rows it has taken.
+    spares: parking_lot::Mutex<BTreeMap<TableId, TableId>>,
     allocator: OnceLock<Weak<dyn GroupAllocator>>,
     controller: OnceLock<Weak<dyn StorageController>>,
     own: Weak<Admin>,
@@ -58,6 +61,7 @@ impl Admin {
             local,
             changing: tokio::sync::Mutex::new(()),
             in_progress: Changes::default(),
+            spares: parking_lot::Mutex::default(),
             allocator: OnceLock::new(),
             controller: OnceLock::new(),
             own: own.clone(),

@@ -40,9 +40,9 @@ mod traversal;
 mod type_faults;
 
 pub use admin::{
-    Admin, Bound, BulkLoad, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DefaultCopies,
-    GroupAllocator, GroupPlace, LayoutChange, LocalKeys, Mark, MissingTable, Pages, RecordChange,
-    RestoreInto, RowPart, RowReplacement, StorageController, TableChange, TableSnapshot,
+    Admin, Bound, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DefaultCopies, GroupAllocator,
+    GroupPlace, LayoutChange, LocalKeys, Mark, MissingTable, Pages, RecordChange, Restore, RestoreInto,
+    RowPart, StorageController, TableChange, TableSnapshot,
 };
 pub use backup_handler::{
     BackupHandler, BackupRefused, BackupTaken, BackupWanted, ServingPeer, TakingBackup,

@@ -64,6 +64,9 @@ pub(crate) use definition::{MAX_PARTITIONS, PARTITION, PARTITION_NUMBERS, partit
 pub struct Schema(Definition);
 
 impl Schema {
+    /// The [annotation](Self::annotation) of a table of locks. A restore leaves such a table unchanged.
+    pub const LOCKS_ANNOTATION: &str = "mnemon.locks";
+
     /// Returns a builder for a new table's schema. The default is a local, unbounded, writable `set` in RAM
     /// with the attributes `key` and `val`.
     pub fn builder(name: impl Into<String>) -> SchemaBuilder {

@@ -1,6 +1,7 @@
 //! Decides how each table is restored, and verifies a backup against the existing tables.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{Row, StoreError, Value};
@@ -20,19 +21,41 @@ use crate::reader::{BackupReader, Part, RowBlock};
 /// How to restore a table, given the tables that exist now.
 pub(super) enum Action {
     Skip,
-    Aside {
+    /// Create the table, or recreate it.
+    New {
         replaces: bool,
     },
     /// Fill the existing table. Records must fit `schema`.
-    InPlace {
+    Existing {
         clear: bool,
         is_eventual: bool,
         schema: Box<Schema>,
     },
 }
 
+/// A selected table whose rows have been verified.
+pub(super) struct Checked {
+    pub(super) table: BackedTable,
+    pub(super) action: Action,
+}
+
+impl Checked {
+    /// Fails if `present` is a later schema of this table, for which the rows may be wrong.
+    pub(super) fn check_unchanged(&self, present: &Schema) -> Result<(), BackupError> {
+        match &self.action {
+            Action::Existing { schema, .. }
+                if schema.name() == present.name() && !schema.has_records_of(present) =>
+            {
+                let cause = "the table was changed while the backup was being verified; retry the restore";
+                Err(BackupError::Misfit { table: present.name().to_owned(), cause: cause.to_owned() })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Result<Action, BackupError> {
-    if mode == Mode::Skip {
+    if mode == Mode::Skip || has_live_locks(catalog, table.name()) {
         return Ok(Action::Skip);
     }
     let misfit =
@@ -70,16 +93,24 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
                      again, and the program will apply the missing ones",
                 );
             }
-            Ok(Action::in_place(&present, mode != Mode::Keep))
+            Ok(Action::existing(&present, mode != Mode::Keep))
         }
         _ if table.database => misfit("this node has no numbered database of that name"),
         present => {
             if !catalog.has_place_for(table.schema.storage()) {
                 return misfit("the table needs disk storage, but this node has no data directory");
             }
-            Ok(Action::Aside { replaces: present.is_some() })
+            Ok(Action::New { replaces: present.is_some() })
         }
     }
+}
+
+/// Whether a table holds the locks of running programs, which a restore must not release or give out again.
+pub(super) fn has_live_locks(catalog: &Catalog, name: &str) -> bool {
+    let holds_locks = |table: Arc<Table>| {
+        table.schema().annotation() == Some(Schema::LOCKS_ANNOTATION) && table.damage().is_none()
+    };
+    !catalog.directory().is_lost(name) && catalog.get(name).is_ok_and(holds_locks)
 }
 
 /// Verifies a backup for a restore at the next start. Returns the backup's ID.
@@ -94,7 +125,8 @@ pub(crate) fn check_for_next_start<R: Read>(
         return Err(BackupError::Unsupported(cause.to_owned()));
     }
     check_local_tables(catalog, &reader.header().meta.tables, plan)?;
-    check(catalog, reader, (plan, &Homes::default()), progress)
+    let id = reader.header().id;
+    check(catalog, reader, (plan, &Homes::default()), progress).map(|_| id)
 }
 
 /// Rejects a plan that restores replicated tables, because a restore at startup runs before the node rejoins
@@ -140,26 +172,26 @@ pub(crate) fn check_caught_up<R: Read>(
     Ok(())
 }
 
-/// Verifies the whole file without changing anything. Returns the backup's ID.
+/// Verifies the whole file without changing anything. Returns the tables that this node restores.
 pub(super) fn check<R: Read>(
     catalog: &Catalog,
     mut reader: BackupReader<R>,
     (plan, homes): (&RestorePlan, &Homes),
     progress: &Progress,
-) -> Result<[u8; 16], BackupError> {
-    let mut current: Option<(BackedTable, Action, Option<Rekeying>)> = None;
+) -> Result<Vec<Checked>, BackupError> {
+    let (mut tables, mut rekeying) = (Vec::new(), None);
     while let Some(part) = reader.next_part()? {
         match part {
             Part::Table(table) => {
                 let (table, mode) = homes.adapt(catalog, reader.label(), *table, plan)?;
                 let action = decide(catalog, &table, mode)?;
-                let rekeying = action.rekeying(&table);
-                current = Some((table, action, rekeying));
+                rekeying = action.rekeying(&table);
+                tables.push(Checked { table, action });
             }
             Part::Rows(block) => {
-                let Some((table, action, rekeying)) = &mut current else { continue };
+                let Some(Checked { table, action }) = tables.last() else { continue };
                 for row in block.rows() {
-                    admit(table, action, rekeying, &block, row?)?;
+                    admit(table, action, &mut rekeying, &block, row?)?;
                 }
                 progress.note(0, reader.offset());
                 progress.check()?;
@@ -168,18 +200,24 @@ pub(super) fn check<R: Read>(
         }
     }
     plan.check_names(&reader)?;
-    Ok(reader.header().id)
+    tables.retain(|checked| !matches!(checked.action, Action::Skip));
+    Ok(tables)
 }
 
 impl Action {
-    pub(super) fn in_place(table: &Table, clear: bool) -> Self {
+    pub(super) fn existing(table: &Table, clear: bool) -> Self {
         let is_eventual = table.consistency() == Consistency::Eventual;
-        Self::InPlace { clear, is_eventual, schema: Box::new(Schema::clone(&table.schema())) }
+        Self::Existing { clear, is_eventual, schema: Box::new(Schema::clone(&table.schema())) }
+    }
+
+    /// Adds to the rows that a strong table has already received.
+    pub(super) fn merging(schema: &Schema) -> Self {
+        Self::Existing { clear: false, is_eventual: false, schema: Box::new(schema.clone()) }
     }
 
     /// The conversion of the backup's keys, if the existing table encodes them differently.
     pub(super) fn rekeying(&self, table: &BackedTable) -> Option<Rekeying> {
-        let Self::InPlace { schema, .. } = self else { return None };
+        let Self::Existing { schema, .. } = self else { return None };
         Rekeying::between(&table.schema, schema)
     }
 }
@@ -200,14 +238,14 @@ pub(super) fn admit(
         })?;
     }
     match action {
-        Action::InPlace { is_eventual: true, .. } if !is_mergeable(&row) => Err(BackupError::Misfit {
+        Action::Existing { is_eventual: true, .. } if !is_mergeable(&row) => Err(BackupError::Misfit {
             table: table.name().to_owned(),
             cause: "an eventual table cannot store a list, sorted set, stream, expiring field or row above 32 MiB; \
                     make the table strongly consistent first"
                 .to_owned(),
         }),
-        Action::InPlace { schema, .. } => fits(table, schema, &row).map(|()| row),
-        Action::Aside { .. } | Action::Skip => Ok(row),
+        Action::Existing { schema, .. } => fits(table, schema, &row).map(|()| row),
+        Action::New { .. } | Action::Skip => Ok(row),
     }
 }
 

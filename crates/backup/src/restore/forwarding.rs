@@ -37,7 +37,7 @@ pub(super) async fn restore_on_other_nodes<R: Read>(
         let tables =
             labels.iter().map(|label| (table_of_label(label).to_owned(), plan.mode_of(label))).collect();
         let task = Task::Restore(name.clone(), RestorePlan { tables, ..RestorePlan::default() });
-        // After a failure the file stays, because the node may need it to complete the restore at its next start.
+        // After a failure the file stays, because the node may still be reading it.
         let done: Restored = node.run(task).await.map_err(|cause| stop(cause, true))?;
         drop(node.exchange(&Request::Remove(name), &[]).await);
         let with_node =

@@ -3,8 +3,8 @@
 //! A table returns to the node of the same name. If there is no such node, the restoring node takes it. A name that
 //! several nodes used then becomes `name.node`. Databases cannot be renamed, so those must be selected one by one.
 //!
-//! Invariant: the name of a table on this node does not depend on the other members, because a restore that is
-//! completed after a crash runs before they are known.
+//! Invariant: the name of a table on this node does not depend on the other members, because a restore at
+//! startup runs before they are known.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -191,7 +191,7 @@ mod tests {
     use crate::coverage::Coverage;
     use crate::create::Progress;
     use crate::format::{BackupHeader, BackupMeta};
-    use crate::restore::{NoJournal, restore_noting};
+    use crate::restore::{Clients, restore_on};
     use crate::writer::BackupWriter;
 
     /// Restores a cluster backup with the tables `n2/x` and `x` on the standalone node `node`.
@@ -206,7 +206,7 @@ mod tests {
         let (file, _) = writer.finish()?;
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
         let open = || BackupReader::open("b", &file[..]);
-        restore_noting((&catalog, node), open, plan, &Progress::default(), &NoJournal).await?;
+        restore_on((&catalog, node), open, plan, &Progress::default(), Clients::Served).await?;
         Ok(catalog)
     }
 

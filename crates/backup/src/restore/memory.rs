@@ -3,8 +3,6 @@
 use mnemon_table::Catalog;
 use mnemon_table::schema::{Placement, Schema, Storage};
 
-use super::Mode;
-
 /// About the bytes that a row needs in memory in addition to those in a backup.
 const ROW_OVERHEAD: u64 = 32;
 
@@ -13,26 +11,21 @@ const ROW_OVERHEAD: u64 = 32;
 pub(super) struct Footprint {
     /// The fraction of the rows that this node would hold in memory.
     share: f64,
-    /// The size of the rows that the restore replaces.
-    freed_bytes: u64,
 }
 
 impl Footprint {
-    pub(super) fn of(catalog: &Catalog, schema: &Schema, mode: Mode) -> Self {
+    pub(super) fn of(catalog: &Catalog, schema: &Schema) -> Self {
         let nodes = catalog.router().member_names().len().max(1) as f64;
         let share = match schema.placement() {
             _ if schema.storage() == Storage::DiscOnly => 0.0,
             Placement::Count(copies) if schema.partitions().is_some() => f64::from(*copies) / nodes,
             _ => 1.0,
         };
-        let is_replaced = |name: &str| {
-            mode != Mode::Keep && catalog.directory().whole_of(name).unwrap_or(name) == schema.name()
-        };
-        Self { share: share.min(1.0), freed_bytes: row_bytes(catalog, is_replaced) }
+        Self { share: share.min(1.0) }
     }
 }
 
-/// The size of this node's rows after each table of a restore.
+/// The size of this node's rows after each table of a restore. The old rows stay until all tables are filled.
 pub(super) struct MemoryEstimate {
     bytes: u64,
     /// `None` once it has been exceeded.
@@ -42,24 +35,24 @@ pub(super) struct MemoryEstimate {
 impl MemoryEstimate {
     pub(super) fn new(catalog: &Catalog) -> Self {
         let limits = [catalog.diagnostics.max_memory(), mnemon_platform::system::memory_limit()];
-        Self { bytes: row_bytes(catalog, |_| true), limit: limits.into_iter().flatten().min() }
+        Self { bytes: row_bytes(catalog), limit: limits.into_iter().flatten().min() }
     }
 
     /// Adds a table of the backup. Returns a warning if it is the first that does not fit.
     pub(super) fn add(&mut self, footprint: Footprint, rows: u64, bytes: u64) -> Option<String> {
         let added = ((bytes + rows * ROW_OVERHEAD) as f64 * footprint.share) as u64;
-        self.bytes = self.bytes.saturating_sub(footprint.freed_bytes) + added;
+        self.bytes += added;
         let limit = self.limit.take_if(|limit| added > 0 && self.bytes > *limit)?;
         Some(format!(
-            "the rows would need about {:.1} MiB on this node, but its memory limit is {:.1} MiB",
+            "the old and new rows would need about {:.1} MiB on this node, but its memory limit is {:.1} MiB",
             mebibytes(self.bytes),
             mebibytes(limit)
         ))
     }
 }
 
-fn row_bytes(catalog: &Catalog, is_counted: impl Fn(&str) -> bool) -> u64 {
-    let tables = catalog.directory().tables_here().into_iter().filter(|table| is_counted(&table.name()));
+fn row_bytes(catalog: &Catalog) -> u64 {
+    let tables = catalog.directory().tables_here().into_iter();
     tables.map(|table| table.recent_info().memory_bytes as u64).sum()
 }
 

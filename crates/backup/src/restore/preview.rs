@@ -8,7 +8,7 @@ use mnemon_table::schema::{Placement, Schema};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::checking::{Action, decide};
+use super::checking::{Action, decide, has_live_locks};
 use super::homes::{Home, Homes};
 use super::memory::{Footprint, MemoryEstimate};
 use super::{Mode, RestorePlan};
@@ -60,7 +60,9 @@ pub(crate) async fn preview<R: Read>(
     let (mut tables, mut current, mut memory) = (Vec::new(), None, MemoryEstimate::new(catalog));
     while let Some(part) = reader.next_part()? {
         match (part, &mut current) {
-            (Part::Table(table), _) if plan.mode_of(reader.label()) != Mode::Skip => {
+            (Part::Table(table), _)
+                if plan.mode_of(reader.label()) != Mode::Skip && !has_live_locks(catalog, table.name()) =>
+            {
                 let (mut planned, footprint) =
                     plan_table((catalog, node), reader.label(), *table, (plan, &homes)).await?;
                 if let Some(selected) = partitions.get(&planned.name) {
@@ -102,11 +104,11 @@ async fn plan_table(
         Some(Home::Here(_) | Home::Beside(_)) | None => {}
     }
     let (table, mode) = homes.adapt(catalog, label, table, plan)?;
-    let creates = matches!(decide(catalog, &table, mode)?, Action::Aside { replaces: false })
+    let creates = matches!(decide(catalog, &table, mode)?, Action::New { replaces: false })
         || table.database && catalog.admin().should_place_database(&table.schema).await;
     let present = catalog.get(table.name()).and_then(|present| present.with_layout(&present.schema()));
     let schema = if creates { table.schema.clone() } else { present? };
-    let (layout, footprint) = (describe(&schema, node), Footprint::of(catalog, &schema, mode));
+    let (layout, footprint) = (describe(&schema, node), Footprint::of(catalog, &schema));
     let current_rows = count_rows(catalog, table.name()).await;
     let was = describe(&before, node);
     let note = if table.name() != before.name() {

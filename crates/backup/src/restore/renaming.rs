@@ -6,7 +6,7 @@ use mnemon_table::{Catalog, TableError, database_number};
 use serde::{Deserialize, Serialize};
 
 use super::homes::Homes;
-use super::{Mode, NoJournal, RestorePlan, Restored, check_caught_up, count_rows, restore_into};
+use super::{Clients, Mode, RestorePlan, Restored, check_caught_up, count_rows, restore_into};
 use crate::coverage::table_of_label;
 use crate::create::Progress;
 use crate::error::BackupError;
@@ -37,7 +37,7 @@ impl Renaming {
         self.check_name(catalog).await?;
         let homes = Homes::renaming(label, self.name.clone());
         let mut restored =
-            restore_into((catalog, Some(homes), ""), open, &plan, progress, &NoJournal).await?;
+            restore_into((catalog, Some(homes), ""), open, &plan, progress, Clients::Served).await?;
         restored.skipped.clear();
         Ok(restored)
     }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use super::{Backups, OperationPermit, STOP_TIMEOUT, offload, open_file_with_key};
 use crate::error::BackupError;
-use crate::pending::{MarkerJournal, Pending, PendingRestore};
+use crate::pending::{Pending, PendingRestore};
 use crate::reader::BackupReader;
 use crate::restore::{
-    NoJournal, PlannedTable, Renaming, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
-    restore_noting,
+    Clients, PlannedTable, Renaming, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
+    restore_on,
 };
 
 /// Boxed, so that the restore code is not compiled again in every crate that awaits it.
@@ -36,8 +36,8 @@ impl Backups {
         .await
     }
 
-    /// Restores a backup from the directory. The whole file is verified before anything is changed, then the tables are restored
-    /// one by one, each in full. The restore continues if the caller is dropped.
+    /// Restores a backup from the directory. The whole file is verified before anything is changed, and the strong tables
+    /// then switch to their new rows together. The restore continues if the caller is dropped.
     ///
     /// # Errors
     /// `Busy`; `Table` if the node must first catch up with its cluster; and the errors of [`crate::restore`].
@@ -48,8 +48,7 @@ impl Backups {
             let name = name.to_owned();
             let done = offload(&self.runtime, async move || {
                 let backup_directory = own.directory_with(&name).await?;
-                let file = own.path_of(&name)?;
-                turn.bring(|| backup_directory.read(&name), file, &plan).await
+                turn.bring(|| backup_directory.read(&name), &plan).await
             })
             .await;
             self.record_restore(done)
@@ -81,8 +80,7 @@ impl Backups {
             let turn = self.begin("restore", &file.display().to_string())?;
             let file = file.to_owned();
             let done = offload(&self.runtime, async move || {
-                turn.bring(|| open_file_with_key(&file, turn.owner.options.key.as_ref()), file.clone(), &plan)
-                    .await
+                turn.bring(|| open_file_with_key(&file, turn.owner.options.key.as_ref()), &plan).await
             })
             .await;
             self.record_restore(done)
@@ -177,7 +175,7 @@ impl Backups {
                     Err(BackupError::Unsupported(cause))
                 };
                 let restored =
-                    restore_noting((&own.catalog, &own.node), open, &note.plan, &turn.progress, &NoJournal)
+                    restore_on((&own.catalog, &own.node), open, &note.plan, &turn.progress, Clients::Waiting)
                         .await?;
                 // The rows must be durable before the marker is removed.
                 own.catalog.sync(STOP_TIMEOUT)?;
@@ -206,23 +204,17 @@ impl OperationPermit {
     async fn bring<R: Read + Send>(
         &self,
         mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
-        file: PathBuf,
         plan: &RestorePlan,
     ) -> Result<Restored, BackupError> {
         let catalog = &*self.owner.catalog;
         check_caught_up(catalog, &mut open, plan)?;
-        match self.owner.pending()? {
-            Some(pending) if pending.read()?.is_some() => Err(BackupError::Unsupported(
+        if self.owner.pending()?.map(|pending| pending.read()).transpose()?.flatten().is_some() {
+            return Err(BackupError::Unsupported(
                 "a restore is scheduled for the next start; restart the node or cancel that restore first"
                     .to_owned(),
-            )),
-            Some(pending) => {
-                let file = std::path::absolute(&file).unwrap_or(file);
-                let notes = MarkerJournal { pending: &pending, catalog, file };
-                restore_noting((catalog, &self.owner.node), open, plan, &self.progress, &notes).await
-            }
-            None => restore_noting((catalog, &self.owner.node), open, plan, &self.progress, &NoJournal).await,
+            ));
         }
+        restore_on((catalog, &self.owner.node), open, plan, &self.progress, Clients::Served).await
     }
 }
 

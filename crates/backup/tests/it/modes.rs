@@ -1,9 +1,12 @@
 //! Restore modes, for existing and missing tables.
 
+use std::cell::Cell;
+use std::sync::Arc;
+
 use mnemon_backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, restore};
 use mnemon_store::{Expiry, Op, When};
 use mnemon_table::schema::{AttributeType, Kind, Schema};
-use mnemon_table::{Catalog, TableError};
+use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::Term;
 
 use crate::{NOW_MS, backup, catalog, people, restore_bytes, rows, write};
@@ -131,39 +134,57 @@ async fn expired_records_are_not_restored() {
     assert_eq!(rows(later.database(0)).len(), 1);
 }
 
-#[tokio::test]
-async fn a_partially_restored_table_rejects_writes() {
+/// The tables `a` and `b`, whose key 1 has the value 1, and a backup in which it has the value 0.
+async fn two_changed_tables() -> (Arc<Catalog>, [Arc<Table>; 2], Vec<u8>) {
     let catalog = catalog();
-    let table = catalog.admin().create(people(Kind::Set)).await.unwrap();
-    for id in 0..20 {
-        write(&table, &[Term::from(id), Term::from("old")]).await;
-    }
+    let create =
+        async |name: &str| catalog.admin().create(Schema::builder(name).build().unwrap()).await.unwrap();
+    let tables = [create("a").await, create("b").await];
+    set_both(&tables, 0).await;
     let file = backup(&catalog).await;
+    set_both(&tables, 1).await;
+    (catalog, tables, file)
+}
+
+async fn set_both(tables: &[Arc<Table>; 2], value: i64) {
+    for table in tables {
+        write(table, &[Term::Int(1), Term::Int(value)]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_that_fails_at_its_last_table_changes_none() {
+    let (catalog, tables, file) = two_changed_tables().await;
     let mut damaged = file.clone();
     // Damage the rows. The end blocks of the table and the backup take 96 bytes.
-    damaged[file.len() - 120] ^= 1;
-    let broken = async |mode| {
-        let mut opened = 0;
-        let open = || {
-            opened += 1;
-            BackupReader::open("b", if opened == 1 { &file[..] } else { &damaged[..] })
-        };
-        restore(&catalog, open, &RestorePlan::all(mode), &Progress::default()).await
-    };
-    let before = rows(&table);
-    let stopped = broken(Mode::Recreate).await;
-    assert!(matches!(stopped, Err(BackupError::Corrupt { .. })), "{stopped:?}");
-    assert_eq!(rows(&catalog.get("people").unwrap()), before);
-    write(&table, &[Term::from(21), Term::from("young")]).await;
+    damaged[file.len() - 100] ^= 1;
+    let before = tables.each_ref().map(|table| rows(table));
+    for mode in [Mode::Clear, Mode::Keep, Mode::Recreate] {
+        let mut versions = [&file[..], &damaged[..]].into_iter();
+        let open = || BackupReader::open("b", versions.next().unwrap());
+        let stopped = restore(&catalog, open, &RestorePlan::all(mode), &Progress::default()).await;
+        assert!(matches!(stopped, Err(BackupError::Corrupt { .. })), "{mode}: {stopped:?}");
+        assert_eq!(tables.each_ref().map(|table| rows(table)), before, "{mode}");
+        set_both(&tables, 1).await;
+    }
+}
 
-    let stopped = broken(Mode::Clear).await;
-    assert!(
-        matches!(&stopped, Err(BackupError::Incomplete { table, sealed: true, .. }) if table == "people"),
-        "{stopped:?}"
-    );
-    let record = mnemon_term::Record::new(&[Term::from(22), Term::from("lost")]).unwrap();
-    assert!(matches!(table.write(record.as_ref()).await, Err(TableError::Transforming(_))));
-    restore_bytes(&catalog, &file, &RestorePlan::default()).await.unwrap();
-    assert_eq!(rows(&table), before);
-    write(&table, &[Term::from(22), Term::from("kept")]).await;
+#[tokio::test]
+async fn a_transaction_does_not_read_an_old_and_a_restored_table() {
+    for read_only in [false, true] {
+        let (catalog, tables, file) = two_changed_tables().await;
+        let (catalog, [a, b], file, runs) = (&*catalog, &tables, &file, &Cell::new(0));
+        let read_both = |transaction: Transaction| async move {
+            let first = transaction.lookup(a, &Term::Int(1)).await?;
+            if runs.replace(runs.get() + 1) == 0 {
+                restore_bytes(catalog, file, &RestorePlan::default()).await.unwrap();
+            }
+            let second = transaction.lookup(b, &Term::Int(1)).await?;
+            assert_eq!(first[0].record().as_bytes(), second[0].record().as_bytes(), "read_only: {read_only}");
+            Ok::<_, TableError>(())
+        };
+        let options = TransactionOptions { read_only, ..TransactionOptions::default() };
+        catalog.transaction_with(options, read_both).await.unwrap();
+        assert_eq!(runs.get(), if read_only { 1 } else { 2 });
+    }
 }

@@ -45,8 +45,7 @@ fn write_locked(table: String) -> Alarm {
         ),
         subject: table,
         cure:
-            "If a change or a restore is still running, wait for it; `mnemon ctl changes` shows the progress \
-         of changes. If a restore has failed, restore the table again."
+            "Wait for the change or the restore to end; `mnemon ctl changes` shows the progress of changes."
                 .to_owned(),
         ..Alarm::default()
     }

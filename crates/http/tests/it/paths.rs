@@ -47,8 +47,14 @@ fn probes_say_what_is_wrong() {
 #[test]
 fn a_change_of_a_table_is_reported_by_verbose_probes_and_by_the_table() {
     let (site, node) = site();
-    // While this bulk load is open, other changes to the table are queued.
-    let held = site.runtime.block_on(node.catalog.admin().bulk_load_in_place("users")).expect("a refill");
+    // While this restore is open, other changes to the table are queued.
+    let (mut held, schema) = (
+        mnemon_table::Restore::new(node.catalog.admin()),
+        node.catalog.get("users").expect("a table").schema().clone(),
+    );
+    site.runtime
+        .block_on(held.begin(&schema, mnemon_table::RestoreInto::EmptyTable, &[]))
+        .expect("a restore");
     let catalog = node.catalog.clone();
     let changing = site.runtime.spawn(async move { catalog.admin().add_table_index("users", "id").await });
     let is_listed = || node.catalog.admin().changes().len() == 1;

@@ -8,6 +8,7 @@ use mnemon::testing::TestCluster;
 use mnemon::{Placement, Schema, Storage};
 use mnemon_store::two_phase::{Claim, Claims, Step, TransactionId};
 use mnemon_store::{Cause, Commit, Op, TableOp};
+use mnemon_table::{Restore, RestoreInto};
 
 use crate::replica_storage::eventually;
 
@@ -19,7 +20,8 @@ async fn a_name_that_an_unreachable_node_has_reserved_becomes_free() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let schema = Schema::builder("t").storage(Storage::Disc).placement(Placement::All).build().unwrap();
     let owner = cluster[2].catalog().clone();
-    let load = owner.admin().bulk_load_aside(schema).await.unwrap();
+    let mut restore = Restore::new(owner.admin());
+    restore.begin(&schema, RestoreInto::NewTable, &[]).await.unwrap();
     cluster.cut(&[2]);
     let create = async || cluster[0].create_table::<Pair>("t").copies(Placement::All).await.ok();
     let table = eventually(create).await;
@@ -27,7 +29,8 @@ async fn a_name_that_an_unreachable_node_has_reserved_becomes_free() {
 
     cluster.heal();
     eventually(async || owner.directory().replica("t").ok()).await;
-    assert!(load.finish().await.is_err());
+    assert!(restore.switch().await.is_err());
+    restore.close().await;
     assert_eq!(table.read(&1).await.unwrap(), Some((1, 2)));
     cluster.shutdown().await;
 }

@@ -1,20 +1,27 @@
-//! Restoring a replicated table or database changes all its rows or none.
+//! Restoring replicated tables or databases changes all their rows or none.
 
 use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon::backup::{
     BackupError, BackupReader, Mode, NewBackup, Progress, RestorePlan, Source, restore, write_backup,
 };
-use mnemon::{AccessMode, Consistency, Event, Node, NodeBuilder, Placement};
+use mnemon::{AccessMode, Consistency, Event, ManualClock, Node, NodeBuilder, Placement};
 use tokio::runtime::Handle;
 
 use crate::cluster::{cluster, cluster_with, start_member, stop};
+use crate::placements::{STRONG, define};
 use crate::remote::on;
 use crate::remote_commands::Client;
 
 async fn back_up(node: &Node, table: &str) -> Vec<u8> {
+    back_up_tables(node, &[table.to_owned()]).await
+}
+
+async fn back_up_tables(node: &Node, tables: &[String]) -> Vec<u8> {
     let catalog = node.catalog();
-    let moment = catalog.admin().moment_of(Some(&[table.to_owned()]), 60_000).await;
+    let moment = catalog.admin().moment_of(Some(tables), 60_000).await;
     tokio::task::block_in_place(|| {
         let source = Source { catalog, moment: &moment, node: "n1", id: [7; 16] };
         write_backup(&source, None, "b", Vec::new(), &Progress::default()).unwrap().0
@@ -166,6 +173,69 @@ impl<F: FnOnce()> Read for Halfway<'_, F> {
         self.2.take().into_iter().for_each(|call| call());
         self.1.read(buffer)
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_during_a_restore_survives_in_no_table() {
+    let nodes = cluster("joint_restore", 2).await;
+    let (node, mut tables) = (&nodes[1], Vec::new());
+    for name in STRONG {
+        tables.push(define::<(u8, u8)>(node, name).await.unwrap());
+    }
+    // The middle of the file is in this table, which follows "all". Each of its rows fills a block.
+    let filler = node.create_table::<(u8, String)>("filler").copies(Placement::Local).await.unwrap();
+    for key in 0..12 {
+        filler.write(&(key, "x".repeat(130 << 10))).await.unwrap();
+    }
+    let tables = &tables;
+    let set_all = |value: u8| {
+        node.transaction(move |transaction| async move {
+            for table in tables {
+                transaction.write(table, &(1, value)).await?;
+            }
+            Ok::<_, mnemon::Error>(())
+        })
+    };
+    set_all(0).await.unwrap();
+    let names = Vec::from_iter(STRONG.into_iter().chain(["filler"]).map(str::to_owned));
+    let file = back_up_tables(node, &names).await;
+    let write = || tokio::task::block_in_place(|| Handle::current().block_on(set_all(1)).unwrap());
+    let ((first, second), mut calls) = (file.split_at(file.len() / 2), [None, Some(write)].into_iter());
+    let open = || BackupReader::open("b", Halfway(first, second, calls.next().unwrap()));
+    restore(node.catalog(), open, &RestorePlan::default(), &Progress::default()).await.unwrap();
+    assert!(node.changes().is_empty());
+    for table in tables {
+        assert_eq!(table.read(&1).await.unwrap(), Some((1, 0)), "{}", table.name());
+    }
+
+    // One table is replaced, and the others are created.
+    for name in &STRONG[1..] {
+        node.drop_table(name).await.unwrap();
+    }
+    restore_from(node, &file, &RestorePlan::default(), false).await;
+    for name in STRONG {
+        let table = node.table::<(u8, u8)>(name).unwrap();
+        assert_eq!(table.read(&1).await.unwrap(), Some((1, 0)), "{name}");
+        table.write(&(1, 2)).await.unwrap();
+    }
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_neither_releases_a_lock_nor_repeats_a_token() {
+    let clock = Arc::new(ManualClock::at(1));
+    let node = Node::builder().clock(clock.clone()).start().await.unwrap();
+    let (locks, lease) = (node.locks("locks").await.unwrap(), Duration::from_secs(60));
+    let file = back_up(&node, "locks").await;
+    let first = locks.acquire("job", lease).await.unwrap();
+    restore_from(&node, &file, &RestorePlan::default(), false).await;
+    assert!(locks.try_acquire("job", lease).await.unwrap().is_none());
+
+    node.drop_table("locks").await.unwrap();
+    clock.advance(1);
+    restore_from(&node, &file, &RestorePlan::default(), false).await;
+    let second = node.locks("locks").await.unwrap().acquire("job", lease).await.unwrap();
+    assert!(second.token() > first.token());
 }
 
 #[tokio::test(flavor = "multi_thread")]

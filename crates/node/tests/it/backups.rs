@@ -51,6 +51,27 @@ async fn a_node_without_data_directory_uses_the_configured_backup_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_that_was_restored_twice_keeps_later_writes_across_restarts() {
+    let data = place("restored-twice");
+    let mut node = Node::builder().data(&data).start().await.expect("a node");
+    set(&node, "k", "saved").expect("it takes writes");
+    node.backup(Some("b"), None).await.expect("a backup");
+    for (mode, other) in [(Mode::Keep, Some("kept")), (Mode::Clear, None)] {
+        set(&node, "other", "kept").and(set(&node, "k", "changed")).expect("it takes writes");
+        node.restore("b", RestorePlan::only(["db0"], mode)).await.expect("a restore");
+        assert_eq!((get(&node, "k").as_deref(), get(&node, "other").as_deref()), (Some("saved"), other));
+    }
+    set(&node, "later", "written").expect("it takes writes");
+    for _ in 0..2 {
+        node.shutdown().await;
+        node = Node::builder().data(&data).start().await.expect("a node");
+        let values = ["k", "other", "later"].map(|key| get(&node, key).unwrap_or_default());
+        assert_eq!(values, ["saved", "", "written"]);
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_completes_the_table_that_a_crash_left_half_restored() {
     let data = place("half-restored");
     let node = Node::builder().data(&data).start().await.expect("a node");

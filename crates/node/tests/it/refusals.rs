@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_store::{Cause, Durability, Op, TableOp};
 use mnemon_table::schema::{AccessMode, AttributeType, Schema, Storage};
-use mnemon_table::{Catalog, Reshape, TableError};
+use mnemon_table::{Catalog, Reshape, Restore, RestoreInto, TableError};
 use mnemon_term::{Record, Term, TermRef};
 
 use crate::held::{FaultyCatalog, SYNC_WITHIN};
@@ -43,7 +43,7 @@ enum TableChange {
     Move(Storage),
     Transform,
     Replace,
-    BulkLoad,
+    Restore,
 }
 
 const ALL: [TableChange; 11] = [
@@ -57,7 +57,7 @@ const ALL: [TableChange; 11] = [
     TableChange::Move(Storage::DiscOnly),
     TableChange::Transform,
     TableChange::Replace,
-    TableChange::BulkLoad,
+    TableChange::Restore,
 ];
 
 impl TableChange {
@@ -76,12 +76,21 @@ impl TableChange {
                 catalog.admin().transform_table("t", new, change).await.map(drop)
             }
             Self::Replace => {
-                let new = shape("t", storage, &["id", "group"]);
-                catalog.admin().bulk_load_aside(new).await?.finish().await.map(drop)
+                restore(catalog, &shape("t", storage, &["id", "group"]), RestoreInto::NewTable).await
             }
-            Self::BulkLoad => catalog.admin().bulk_load_in_place("t").await?.finish().await.map(drop),
+            Self::Restore => {
+                let schema = Schema::clone(&catalog.get("t")?.schema());
+                restore(catalog, &schema, RestoreInto::PresentRows).await
+            }
         }
     }
+}
+
+/// Restores a table from a backup without rows.
+async fn restore(catalog: &Catalog, schema: &Schema, into: RestoreInto) -> Result<(), TableError> {
+    let mut restore = Restore::new(catalog.admin());
+    restore.begin(schema, into, &[]).await?;
+    restore.switch().await
 }
 
 /// The state of each table, and the number of table replicas in the store.

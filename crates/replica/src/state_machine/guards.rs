@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::{Commit, Fence, GuardedChange, Op, SchemaChange, SchemaJob, StoreError, TableId, TableOp};
+use mnemon_store::{
+    Commit, Fence, GuardedChange, IndexId, Op, SchemaChange, SchemaJob, StoreError, TableId, TableOp,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Effects, StateMachine};
@@ -94,6 +96,13 @@ impl StateMachine {
     ) -> Result<(), StoreError> {
         let next_version = |table| to.store.copy(table).map(|copy| copy.schema_version() + 1);
         let change = match change {
+            GuardedChange::Unfence { table, .. }
+            | GuardedChange::Release(table)
+            | GuardedChange::Revoke(table)
+                if self.is_switching(table) =>
+            {
+                return Ok(());
+            }
             GuardedChange::Fence { table, fence } => {
                 let version = next_version(table)?;
                 if self.has_fence(table, fence.id) {
@@ -127,23 +136,7 @@ impl StateMachine {
                 SchemaChange::Drop { table }
             }
             GuardedChange::Redefine { table, expected, definition, indexes } => {
-                let copy = to.store.copy(table)?;
-                if self.sealed.contains_key(&table) {
-                    return Err(StoreError::WriteLocked(table));
-                }
-                if *copy.definition() != expected {
-                    return Err(StoreError::Conflict { table, key: None });
-                }
-                // A change adds at most one index, so a refusal leaves the table unchanged.
-                for new in indexes.iter().filter(|id| !copy.indexed().contains(id)) {
-                    to.store.build_index(
-                        &copy,
-                        new,
-                        &SchemaJob::default(),
-                        new.is_unique().then_some(self.time_ms),
-                    )?;
-                }
-                to.store.align_indexes(&copy, &indexes)?;
+                self.align_indexes(to, table, &expected, &indexes)?;
                 self.change_schema(to, index, &SchemaChange::Define { table, definition }, by)?;
                 SchemaChange::Version { table, version: next_version(table)?, sealed: false }
             }
@@ -168,6 +161,33 @@ impl StateMachine {
             }
         };
         self.change_schema(to, index, &change, by)
+    }
+
+    /// Gives an unlocked table the indexes of its next definition, if its present one is `expected`.
+    fn align_indexes(
+        &self,
+        to: &Effects<'_>,
+        table: TableId,
+        expected: &[u8],
+        indexes: &[IndexId],
+    ) -> Result<(), StoreError> {
+        let copy = to.store.copy(table)?;
+        if self.sealed.contains_key(&table) {
+            return Err(StoreError::WriteLocked(table));
+        }
+        if *copy.definition() != expected {
+            return Err(StoreError::Conflict { table, key: None });
+        }
+        // A change adds at most one index, so a refusal leaves the table unchanged.
+        for new in indexes.iter().filter(|id| !copy.indexed().contains(id)) {
+            to.store.build_index(
+                &copy,
+                new,
+                &SchemaJob::default(),
+                new.is_unique().then_some(self.time_ms),
+            )?;
+        }
+        to.store.align_indexes(&copy, indexes)
     }
 
     /// Exchanges the rows of an open table with those of a reserved one.
@@ -204,7 +224,7 @@ impl StateMachine {
         }
     }
 
-    fn has_fence(&self, table: TableId, id: u64) -> bool {
+    pub(super) fn has_fence(&self, table: TableId, id: u64) -> bool {
         self.guards.fences.get(&table).is_some_and(|fence| fence.id == id)
     }
 

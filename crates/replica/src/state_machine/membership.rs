@@ -18,13 +18,16 @@ impl StateMachine {
             .reserved
             .iter()
             .filter_map(|(table, reservation)| (reservation.by.member == member).then_some(*table))
+            .filter(|table| !self.is_switching(*table))
             .collect();
         let by = Proposer { member, start: 0 };
         for table in ended {
             self.change_schema(to, 0, &SchemaChange::Drop { table }, by)?;
         }
         let mut locks = self.write_locks();
-        locks.retain(|lock| lock.by.member == member && lock.ends_with_owner());
+        locks.retain(|lock| {
+            lock.by.member == member && lock.ends_with_owner() && !self.is_switching(lock.table)
+        });
         for WriteLock { table, .. } in locks {
             let version = to.store.copy(table)?.schema_version() + 1;
             self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;

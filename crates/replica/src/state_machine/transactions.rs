@@ -75,8 +75,21 @@ impl Transactions {
         self.holders.values().any(|of| of.prepared.is_some() && of.claims.tables().contains(&table))
     }
 
-    /// Whether all prepared and queued commits together are quick to apply.
+    /// The claims of each prepared transaction, with the log index of its `Prepare`.
+    pub(super) fn prepared_claims(&self) -> impl Iterator<Item = (&Claims, u64)> {
+        self.holders.values().filter_map(|of| Some((&of.claims, of.prepared.as_ref()?.index)))
+    }
+
+    /// Whether all prepared and queued commits together are quick to apply. A switch or a clear is not.
     pub(crate) fn is_small(&self) -> bool {
+        let writes_all = |holder: &Holder, table: &TableId| holder.claims.writes(*table, Some(&[]));
+        if self
+            .holders
+            .values()
+            .any(|of| of.prepared.iter().flat_map(|it| &it.tables).any(|table| writes_all(of, table)))
+        {
+            return false;
+        }
         let prepared = self.holders.values().filter_map(|holder| holder.prepared.as_ref());
         prepared.map(|prepared| prepared.commit.len()).sum::<usize>() + self.queue.bytes() <= SMALL_BYTES
     }
@@ -169,13 +182,11 @@ impl StateMachine {
             }
             Step::Prepare { id, primary, commit } => self.prepare(to.store, index, id, primary, commit)?,
             Step::Decide { id, prepared, commit } => {
-                return Ok(Answer::Commit(self.decide(to.store, index, id, prepared, &commit)));
+                return Ok(Answer::Commit(self.decide(to, index, id, prepared, &commit)));
             }
             Step::Inquire(id) => return Ok(Answer::Step(all.inquire(id))),
             Step::Resolve { id, is_committed } => {
-                let prepared = all.release(id).and_then(|holder| holder.prepared).filter(|_| is_committed);
-                let applied =
-                    prepared.map_or(Ok(()), |prepared| self.apply_prepared(to.store, index, &prepared));
+                let applied = self.resolve(to, index, id, is_committed);
                 // Readers must not proceed if a disk error has prevented the writes.
                 to.store.check_trees()?;
                 to.store.pending.remove(id);
@@ -214,6 +225,9 @@ impl StateMachine {
             return Err(StoreError::Conflict { table: claim.table, key: claim.key().map(Into::into) });
         }
         let tables: TableIds = commit.tables().into_iter().collect();
+        if commit.successors().next().is_some() {
+            return self.check_successors(commit).map(|()| tables);
+        }
         let sealed = tables.iter().copied().find(|table| self.is_sealed(*table));
         sealed.map_or(Ok(tables), |table| Err(StoreError::WriteLocked(table)))
     }
@@ -242,13 +256,13 @@ impl StateMachine {
 
     fn decide(
         &mut self,
-        store: &Store,
+        to: &Effects<'_>,
         index: u64,
         id: TransactionId,
         prepared: Groups,
         encoded: &[u8],
     ) -> Result<Applied, StoreError> {
-        let commit = Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? };
+        let (store, commit) = (to.store, Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? });
         let claims = Claims::of(&commit);
         let tables = self.admit(id, &commit, &claims)?;
         if (!prepared.is_empty() || commit.requests().next().is_some()) && self.transactions.is_aborted(id) {
@@ -263,7 +277,29 @@ impl StateMachine {
             debug_assert!(!self.transactions.decisions.contains_key(&id), "a transaction is decided once");
             self.transactions.decisions.insert(id, Decision { index, prepared, tables });
         }
+        if commit.successors().next().is_some() {
+            self.apply_switch(to, index, id, &commit);
+        }
         Ok(applied)
+    }
+
+    fn resolve(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        id: TransactionId,
+        is_committed: bool,
+    ) -> Result<(), StoreError> {
+        let Some(Holder { claims, prepared: Some(prepared), .. }) = self.transactions.release(id) else {
+            return Ok(());
+        };
+        match (self.is_switch(&claims, prepared.index), is_committed) {
+            (false, true) => return self.apply_prepared(to.store, index, &prepared),
+            (false, false) => {}
+            (true, true) => self.apply_switch(to, index, id, &Commit::decode(&prepared.commit)?),
+            (true, false) => self.release_switch(to, index, &Commit::decode(&prepared.commit)?),
+        }
+        Ok(())
     }
 
     /// Applies the writes of a prepared commit, except those on tables that have been dropped since.

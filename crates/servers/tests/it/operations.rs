@@ -49,9 +49,7 @@ async fn redis_clients_the_console_and_backups_work_on_the_tables_of_servers() {
     cluster.advance(Duration::from_hours(1));
     program.until_stored("a", &[1, 2, 3]).await;
     program.call("a", [Append(4)]).await.unwrap();
-    program.journals.stop().await;
     node.restore("before", RestorePlan::only(node.table_names(), Mode::Clear)).await.unwrap();
-    program.journals.serve(program.clone()).await.unwrap();
     program.until_stored("a", &[1, 2, 3]).await;
 
     node.drop_table("journals_outbox").await.unwrap();

@@ -34,7 +34,7 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::Locked { .. }
                 | Check::Pipeline { .. }
                 | Check::Request { .. } => true,
-                Check::Scan { .. } | Check::Unused { .. } => false,
+                Check::Scan { .. } | Check::Unused { .. } | Check::Successor { .. } => false,
             };
             of_row && check.table() == op.table
         })
@@ -47,7 +47,9 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
         Check::Definition { digest, .. } => copy.definition_digest() == *digest,
-        Check::Locked { .. } | Check::Request { .. } | Check::Pipeline { .. } => true,
+        Check::Locked { .. } | Check::Request { .. } | Check::Pipeline { .. } | Check::Successor { .. } => {
+            true
+        }
         // These are evaluated separately, because they fail with other errors.
         Check::SchemaEpoch { .. } | Check::Unused { .. } => true,
         Check::Scan { .. } => false,

@@ -219,7 +219,19 @@ impl RowLocations<'_> {
 }
 
 impl LockSet<'_, '_> {
-    /// Rejects invalid swaps. A checkpoint that includes the commit must write both tables, so both are
+    /// Rejects swaps of tables that cannot be written.
+    pub(super) fn check_swaps_writable(
+        &self,
+        commit: &Commit<'_>,
+        locations: &RowLocations<'_>,
+    ) -> Result<(), StoreError> {
+        locations
+            .swaps(commit)
+            .flat_map(<[usize; 2]>::from)
+            .try_for_each(|place| self.copies[place].check_writable())
+    }
+
+    /// Rejects swaps of unlike tables. A checkpoint that includes the commit must write both tables, so both are
     /// marked as changed before the clock advances.
     pub(super) fn prepare_swaps(
         &self,
@@ -229,9 +241,6 @@ impl LockSet<'_, '_> {
     ) -> Result<(), StoreError> {
         for (one, other) in locations.swaps(commit) {
             let (one, other) = (self.copies[one], self.copies[other]);
-            for copy in [one, other] {
-                copy.check_writable()?;
-            }
             if !one.can_swap_with(other) {
                 return Err(StoreError::Unlike(one.id(), other.id()));
             }

@@ -21,6 +21,7 @@ const INITIAL_CAPACITY: usize = 160;
 pub(super) enum EntryRef<'e, 'a> {
     Commit { time_ms: u64, ops: Vec<OpRef<'e, 'a>> },
     Schema(&'e SchemaChange),
+    Switch { time_ms: u64, ops: Vec<OpRef<'e, 'a>>, changes: &'e [SchemaChange] },
 }
 
 /// A borrowed [`TableOp`].
@@ -43,6 +44,16 @@ pub(crate) enum Entry<'a> {
     },
     /// A schema change.
     Schema(SchemaChange),
+    /// A commit and schema changes that were applied together. In a cluster, it needs format level 19.
+    Switch {
+        /// The commit's time.
+        time_ms: u64,
+        /// The swaps of disk-backed tables.
+        #[serde(borrow)]
+        ops: Vec<TableOp<'a>>,
+        /// The tables that were defined or replaced.
+        changes: Vec<SchemaChange>,
+    },
 }
 
 /// Encodes an entry, with a placeholder for the clock.

@@ -427,7 +427,7 @@ fn read_entry<'l>(
 /// Applies an entry's operations on the rows that were in the table `home`, following swaps.
 fn apply(store: &Store, copy: &TableReplica, mut home: TableId, bytes: &[u8]) -> Result<(), StoreError> {
     let (clock, entry) = entry::decode(bytes)?;
-    if let Entry::Commit { time_ms, ops } = entry {
+    if let Entry::Commit { time_ms, ops } | Entry::Switch { time_ms, ops, .. } = entry {
         for op in &ops {
             if let Op::Swap { with } = op.op {
                 home = swap::moved((op.table, with), home);

@@ -55,7 +55,11 @@ impl Claims {
                 .iter()
                 .map(|value| Claim { is_value: true, ..Claim::new(check.table(), Some(value), false) })
         });
-        reads.chain(ops).chain(swapped).chain(values).collect()
+        let switched = commit
+            .successors()
+            .flat_map(|(table, replaces)| replaces.map(|old| old.table).into_iter().chain([table]));
+        let switched = switched.map(|table| Claim::new(table, None, true));
+        reads.chain(ops).chain(swapped).chain(values).chain(switched).collect()
     }
 
     /// The claims, by table and key.

@@ -425,3 +425,41 @@ fn replacing_a_table_is_atomic_across_power_failures() {
     }
     assert!(old > 0 && new > 0, "{old} {new}");
 }
+
+#[test]
+fn a_crash_at_any_step_of_a_switch_leaves_all_old_tables_or_all_new_ones() {
+    let [replaced, successor, database, spare] = [1, 2, 3, 4].map(TableId);
+    let spec = || TableOptions { disc: Some(Durability::Commit), ..TableOptions::new(Kind::Set) };
+    let run = |disc: &FaultyDisc, trees: &MemoryTrees| -> Result<(), StoreError> {
+        let mut node = Node::start_over(disc, trees, 8)?;
+        for (table, key) in [(replaced, b"old"), (database, b"old"), (successor, b"new"), (spare, b"new")] {
+            node.local.change_schema(&SchemaChange::create(table, spec())).ready().unwrap()?;
+            let op = Op::Increment { key: key[..].into(), by: 1 };
+            let commit = Commit { time_ms: START_MS, ops: vec![TableOp { table, op }], ..Commit::default() };
+            node.local.commit(&commit).ready().unwrap()?;
+        }
+        node.store().sync_log(SYNC_TIMEOUT)?;
+        let replace =
+            SchemaChange::Replace { table: successor, definition: b"new".to_vec(), replaces: replaced };
+        node.store().switch(&[replace], &[(database, spare)])?;
+        node.store().sync_log(SYNC_TIMEOUT)?;
+        let Node { local, directory, .. } = &mut node;
+        local.store().checkpoint(directory).map(drop)
+    };
+    let (whole, mut outcomes) = (FaultyDisc::new(), std::collections::BTreeSet::new());
+    run(&whole, &MemoryTrees::default()).unwrap();
+    for step in 0..whole.steps() {
+        let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
+        disc.fail_at(step, Fault::Stop);
+        drop(run(&disc, &trees));
+        for fate in [Fate::Lost, Fate::Kept, Fate::Torn(step)] {
+            let node = Node::start_over(&disc.restart(fate), &trees.restart(), 8).unwrap();
+            let store = node.store();
+            let is_replaced = store.copy(successor).is_ok_and(|copy| !copy.definition().is_empty());
+            let is_swapped = store.copy(database).is_ok_and(|copy| store.get(&copy, b"new").is_some());
+            assert_eq!(is_replaced, is_swapped, "step {step} {fate:?}");
+            outcomes.insert(is_replaced);
+        }
+    }
+    assert_eq!(outcomes.len(), 2);
+}

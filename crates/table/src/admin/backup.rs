@@ -5,4 +5,3 @@ pub(super) mod cut;
 mod remote_pages;
 pub(super) mod restored_layout;
 pub(super) mod snapshot;
-mod successor;

@@ -48,7 +48,7 @@ pub(super) use duplicates::Duplicates;
 pub(super) use local::migrate_locally;
 pub use plan::LayoutChange;
 pub(super) use reshaping::Reshaping;
-pub use restoring::{RestoreInto, RowReplacement};
+pub use restoring::{Restore, RestoreInto};
 
 /// The source is fenced after a round that has copied at most this many rows.
 const FEW_ROWS: u64 = 256;
@@ -62,12 +62,12 @@ const PAUSE_BETWEEN_FENCES: Duration = Duration::from_secs(1);
 const CONCURRENT_STREAMS: usize = 64;
 
 /// A migration from one source.
-struct Migration<'m> {
+struct Migration<'m, 's> {
     admin: &'m Admin,
-    source: &'m Arc<Table>,
+    source: &'s Arc<Table>,
     /// The source's schema, from which that of the target was derived.
-    before: &'m Schema,
-    progress: &'m SchemaJob,
+    before: &'s Schema,
+    progress: &'s SchemaJob,
     attempt: AttemptId,
 }
 
@@ -90,7 +90,7 @@ struct Round {
     records: u64,
 }
 
-impl<'m> Migration<'m> {
+impl<'m> Migration<'m, '_> {
     /// Runs the steps before the switch. Also returns the number of records in the first round.
     async fn fill(&self, mut copying: Copying<'m>) -> Result<(Copying<'m>, u64), TableError> {
         // Fail before the rows are copied, if possible.

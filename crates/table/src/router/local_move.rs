@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use futures_util::FutureExt as _;
 use futures_util::future::{Shared, WeakShared};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use super::deadline::MOVE_WAIT;
 use crate::boxed::Boxed;
@@ -23,7 +24,20 @@ pub(crate) struct LocalMove {
     runtime: Handle,
 }
 
+/// Ends the wait for a [`LocalMove`] when it is dropped.
+pub(crate) struct MoveInProgress {
+    _ended: oneshot::Sender<()>,
+    _wait: Shared<Migration>,
+}
+
 impl LocalMove {
+    /// A migration that its owner runs on another thread than any synchronous caller.
+    pub(crate) fn until_dropped() -> (Self, MoveInProgress) {
+        let (ended, end) = oneshot::channel();
+        let (this, wait) = Self::new(Box::pin(end.map(|_| Ok(0))));
+        (this, MoveInProgress { _ended: ended, _wait: wait })
+    }
+
     /// Also returns the future that runs the migration. Must be called inside a tokio runtime.
     pub(crate) fn new(migration: Migration) -> (Self, Shared<Migration>) {
         // After a panic, `Shared` would not wake its other callers.

@@ -6,7 +6,8 @@
 //! advances to the present; otherwise the attempt conflicts. A closure therefore never sees a partial commit,
 //! even in an attempt that is later rejected.
 //!
-//! A row that a prepared transaction writes counts as changed. That is checked before the row is read.
+//! A row that a prepared transaction writes counts as changed. That is checked before the row is read. The rows
+//! of a restored table can be older than the attempt's clock, so the schema epoch is checked next.
 
 use std::ops::Bound;
 
@@ -67,6 +68,16 @@ impl AttemptView<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Fails the attempt if one of its tables has been replaced. It could otherwise see an old and a restored table.
+    #[inline]
+    fn check_not_replaced(&mut self) -> Result<(), TableError> {
+        let epoch = self.store.schema_epoch();
+        if std::mem::replace(&mut self.attempt.replica.schema_epoch, epoch) == epoch {
+            return Ok(());
+        }
+        self.validate_tables().inspect_err(|_| self.attempt.replica.schema_epoch = u64::MAX)
     }
 
     /// Advances the attempt's clock to the present if its read set is unchanged.
@@ -188,6 +199,7 @@ impl AttemptView<'_> {
             if self.store.pending.covers(table.id(), None) {
                 return Err(self.attempt.mark_conflict(table.id(), None));
             }
+            self.check_not_replaced()?;
             let mut ahead: Scan = scan.clone();
             let page = match ahead.next_page(self.store, table.copy(), None) {
                 Ok(Some(page)) => page,
@@ -295,6 +307,7 @@ impl View for AttemptView<'_> {
             if self.store.pending.covers(table.id(), Some(key)) {
                 break;
             }
+            self.check_not_replaced()?;
             let found = self.store.get_versioned(table.copy(), key);
             let (row, last_removal) = found.map_err(|cause| self.refused(table, cause))?;
             let version = row.as_ref().map_or(0, Row::read_version);

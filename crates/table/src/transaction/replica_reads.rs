@@ -15,6 +15,8 @@ use crate::local::LocalTable;
 pub(super) struct ReplicaReads {
     /// The commit clock at which the reads of a closure were current.
     pub(super) clock: u64,
+    /// The store's schema epoch before the closure's tables were last known to be current.
+    pub(super) schema_epoch: u64,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
     /// Whether the rows of the current scan are left out of `scanned`.
@@ -80,6 +82,7 @@ impl ReplicaReads {
         // Every commit updates the current clock, so reading it would contend with them. A slightly stale clock is safe:
         // a row that is newer advances it, and any other row had the same value when the attempt started.
         self.clock = store.recent_clock();
+        self.schema_epoch = store.schema_epoch();
         if options.read_only {
             let pending = store.pending.read();
             (self.snapshot, self.unsettled) =

@@ -1,8 +1,9 @@
 //! Delayed and repeated proposals, applied to one state machine.
 
 use mnemon_control::{JobChange, JobReply, JobSpec};
+use mnemon_store::two_phase::{Step, TransactionId};
 use mnemon_store::{
-    Cause, Commit, GroupId, IndexId, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp,
+    Cause, Check, Commit, GroupId, Kind, ManualClock, NewTable, Op, Predecessor, Store, StoreConfig, TableOp,
     TableOptions,
 };
 
@@ -289,4 +290,39 @@ fn the_entry_that_removes_a_placeholder_records_its_rows_until_they_are_collecte
     assert_eq!(pending(&main), ["dropped", "abandoned"]);
     main.apply(OTHER, Body::GroupAsOf { change: GroupChange::Retire(GroupId(1)), as_of: main.index });
     assert!(pending(&main).is_empty());
+}
+
+#[test]
+fn a_prepared_switch_outlasts_its_owner_and_ends_as_it_is_resolved() {
+    for (keeps_id, is_committed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut group, table) = Group::with_table();
+        let successor = group.reserve(MOVER, "successor", None);
+        let replaces = Some(Predecessor { table, fence: DECIDING.id, keeps_id });
+        let commit =
+            Commit { checks: vec![Check::Successor { table: successor, replaces }], ..Commit::default() };
+        let id = TransactionId { coordinator: 1, number: 1 };
+        let prepare = || {
+            Body::Transaction(Step::Prepare {
+                id,
+                primary: GroupId::MAIN,
+                commit: commit.encode().unwrap().into(),
+            })
+        };
+        assert!(matches!(group.apply(OTHER, prepare()), Answer::Failed(StoreError::Cancelled)), "no fence");
+        group.guarded(MOVER, GuardedChange::Fence { table, fence: DECIDING }).unwrap();
+        assert!(matches!(group.apply(OTHER, prepare()), Answer::Step(true)));
+
+        group.guarded(MOVER, GuardedChange::Unfence { table, fence: DECIDING.id }).unwrap();
+        group.guarded(MOVER, GuardedChange::Release(successor)).unwrap();
+        group.guarded(OTHER, GuardedChange::Revoke(successor)).unwrap();
+        group.restart_mover();
+        assert!(group.is_locked(table) && group.is_locked(successor));
+        assert!(group.shared.store.pending.covers(table, Some(b"k")), "readers wait");
+
+        group.apply(OTHER, Body::Transaction(Step::Resolve { id, is_committed }));
+        let (kept, gone) = if is_committed && !keeps_id { (successor, table) } else { (table, successor) };
+        assert!(!group.is_locked(kept) && !group.has(gone) && group.shared.store.pending.is_empty());
+        assert_eq!(group.machine.names["db1"], kept);
+        assert_eq!(group.shared.store.copy(kept).unwrap().swapped() > 0, is_committed && keeps_id);
+    }
 }

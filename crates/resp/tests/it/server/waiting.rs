@@ -145,13 +145,15 @@ fn blocking_ends_when_requested() {
     assert!(clients[0].rest().is_empty(), "the end of the server ends the wait");
 }
 
-#[tokio::test]
-async fn a_client_that_times_out_on_a_locked_database_gets_a_null_reply() {
+#[test]
+fn a_client_that_times_out_on_a_locked_database_gets_a_null_reply() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
     assert_eq!(client.say("RPUSH q 1"), Reply::Int(1));
-    let load = server.host().catalog().admin().bulk_load_in_place("db0").await.unwrap();
+    let catalog = server.host().catalog();
+    let (store, id) = (catalog.local_store(), catalog.database(0).id());
+    store.set_schema_version(&store.copy(id).unwrap(), 2, true);
     assert_eq!(client.say("BLPOP q 0.05"), Reply::NullArray);
-    drop(load);
+    store.set_schema_version(&store.copy(id).unwrap(), 3, false);
     assert_eq!(client.say("BLPOP q 0"), array(&["q", "1"]));
 }

@@ -357,16 +357,17 @@ fn cancel_fails_without_a_running_change() {
 }
 
 #[test]
-fn a_table_that_is_being_restored_asks_writers_to_try_again_and_answers_readers() {
+fn a_write_locked_table_asks_writers_to_try_again_and_answers_readers() {
     let node = Node::new();
     let mut client = users(&node);
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let bulk_load = runtime.block_on(node.catalog.admin().bulk_load_in_place("users")).unwrap();
+    let store = node.catalog.local_store();
+    let rows = store.copy(node.catalog.get("users").unwrap().id()).unwrap();
+    store.set_schema_version(&rows, 10, true);
     for command in ["T.WRITE users [7,1,2]", "T.COUNTER users 1 age 1", "T.DELETE users 1", "T.CLEAR users"] {
         error(&mut client, command, "TRYAGAIN");
     }
     assert_eq!(client.strings("T.READ users 1").len(), 1);
-    runtime.block_on(bulk_load.finish()).unwrap();
+    store.set_schema_version(&rows, 11, false);
     assert_eq!(client.say("T.DELETE users 1"), ":1\r\n");
 }
 

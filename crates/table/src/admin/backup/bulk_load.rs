@@ -1,11 +1,9 @@
 //! Bulk loading of a whole table, for example from a backup.
 //!
-//! There are two modes. *Aside*: a hidden table is filled, then takes its name and replaces any table of that
-//! name in a single log entry. Readers and crash recovery see either all old rows or all new rows. Handles of
-//! the old table become invalid, unless the table is only being moved. *In place*: a local table rejects writes while
-//! rows are replaced or merged, and readers may see a mix of old and new rows. Handles and subscriptions stay
-//! valid. If an in-place load is abandoned halfway, the table keeps rejecting writes because its contents are
-//! inconsistent.
+//! The rows go to a hidden or reserved table, which then takes its name and replaces any table of that name in a
+//! single log entry. Readers and crash recovery see either all old rows or all new rows. Handles of the old table
+//! become invalid, unless the table is only being moved. Only a replicated table that cannot be replaced is loaded *in
+//! place*, by ordinary commits.
 
 pub(in crate::admin) mod large_row;
 pub(in crate::admin) mod row_ops;
@@ -13,13 +11,12 @@ pub(in crate::admin) mod row_ops;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::{Check, Commit, Op, Row, SchemaChange, SchemaJob, StoreError, TableOp};
+use mnemon_store::{Check, Commit, Op, Row, SchemaChange, SchemaJob, StoreError, TableId, TableOp};
 use tokio::sync::MutexGuard;
 
+use crate::admin::Admin;
 use crate::admin::lifecycle::reservation::ReservedName;
 use crate::admin::migration::fencing::MoveFence;
-use crate::admin::{Admin, RestoreInto};
-use crate::boxed::Boxed;
 use crate::directory::{Partitioned, database_number, definition};
 use crate::error::TableError;
 use crate::router::remote::Request;
@@ -30,22 +27,19 @@ use row_ops::{Batch, add_to_bag, delete, put};
 
 /// Maximum rows per commit.
 const BATCH_ROWS: usize = 256;
-/// The largest row that one commit writes to a local table. An entry of the log holds 1 GiB.
-const LOCAL_ROW_BYTES_MAX: usize = 1_000 << 20;
 /// Together, these outlast another node's report that it has no memory.
 const MEMORY_RETRIES: u32 = 40;
 const MEMORY_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A bulk load in progress, which blocks other schema changes. Dropping an aside load before
-/// [`BulkLoad::finish`] leaves no trace. For in-place loads, see the module documentation.
+/// A bulk load in progress. Dropping it before it is complete leaves no trace, unless it is in place.
 #[must_use = "nothing is there before it is finished"]
-pub struct BulkLoad<'c> {
+pub(in crate::admin) struct BulkLoad<'c> {
     admin: &'c Admin,
     /// The schema lock. A load that cannot conflict with a local table does not need it.
-    changing: Option<MutexGuard<'c, ()>>,
+    _changing: Option<MutexGuard<'c, ()>>,
     table: Arc<Table>,
     way: LoadMode,
-    /// Whether the table is the successor of a local one, and has another shape.
+    /// Whether the table is the successor of a local one, and is locked while it is filled.
     is_transformation: bool,
     finished: bool,
 }
@@ -56,10 +50,9 @@ enum LoadMode {
         replaces: Option<Arc<Table>>,
         moves: bool,
     },
-    InPlace {
-        sealed: u64,
-        begun: bool,
-    },
+    /// The target is a hidden table that will swap its rows with a local database, whose ID is fixed. It is cleared
+    /// instead of dropped, because a running checkpoint may need it to replay the swap. The next start drops it.
+    Spare,
     /// The target is a reserved replicated table.
     Reserved {
         sealed: u64,
@@ -80,47 +73,55 @@ enum LoadMode {
 }
 
 impl Admin {
-    /// Starts loading a new table, which will replace any local table of the same name.
+    /// Starts loading a new table, which will replace any local table of the same name. The caller holds the schema lock.
     ///
     /// # Errors
     /// `Unsupported` for a table on disk without a data directory and for `db0`…`db15`, `Loading`,
     /// `DiscFull`, `Store`.
-    pub fn bulk_load_aside(&self, schema: Schema) -> Boxed<'_, BulkLoad<'_>> {
-        Box::pin(async move {
-            let changing = self.changing.lock().await;
-            let there = self.directory().user_replica(schema.name()).map(Table::newest_handle);
-            if there.is_none() && partition_of(schema.name()).is_some() {
-                let cause = "it is a partition of a table that does not exist on this node; create the partitioned table first";
-                return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
+    pub(in crate::admin) async fn begin_new(&self, schema: &Schema) -> Result<BulkLoad<'_>, TableError> {
+        let is_missing = self.directory().user_replica(schema.name()).is_none();
+        if is_missing && partition_of(schema.name()).is_some() {
+            let cause = "it is a partition of a table that does not exist on this node; create the partitioned table first";
+            return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
+        }
+        let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
+        let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
+        if is_missing && *schema.placement() != Placement::Local && self.directory.has_groups() {
+            return self.begin_placed(schema).await;
+        }
+        let schema = schema.alter().placement(Placement::Local).build()?;
+        self.begin_hidden_load(schema, false).await
+    }
+
+    /// Starts loading the next rows of a local database. The caller holds the schema lock.
+    pub(in crate::admin) async fn begin_spare(&self, database: &Table) -> Result<BulkLoad<'_>, TableError> {
+        database.check_replaceable()?;
+        let (schema, known) =
+            (Schema::clone(&database.schema()), self.spares.lock().get(&database.id()).copied());
+        let id = match known {
+            Some(id) => id,
+            None => {
+                let mut made = self.make(&schema).await?;
+                made.defined();
+                self.spares.lock().insert(database.id(), made.id);
+                made.id
             }
-            if there.is_none()
-                && (schema.partitions().is_some() || schema.is_eventual())
-                && self.directory.has_groups()
-            {
-                drop(changing);
-                let name = schema.name().to_owned();
-                self.try_create(schema).await?;
-                return self.bulk_load_in_place(&name).await;
-            }
-            let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
-            let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
-            if there.is_none() && *schema.placement() != Placement::Local && self.directory.has_groups() {
-                return self.begin_placed(changing, schema).await;
-            }
-            let schema = schema.alter().placement(Placement::Local).build()?;
-            self.begin_hidden_load(Some(changing), schema, false).await
-        })
+        };
+        let table =
+            Table::new(schema, self.local.store().copy(id)?, self.local.replica.clone(), self.local.shared());
+        let mut load = BulkLoad::new(self, None, table, LoadMode::Spare);
+        load.begin_transformation().await?;
+        if load.table.local()?.size() > 0 {
+            load.clear().await?;
+        }
+        Ok(load)
     }
 
     /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
-    /// old table refer to the new one. The old table must be locked against writes before the load completes. Without `changing`, the
-    /// caller must hold that lock until the load is dropped.
-    pub(in crate::admin) async fn begin_move<'c>(
-        &'c self,
-        changing: Option<MutexGuard<'c, ()>>,
-        schema: Schema,
-    ) -> Result<BulkLoad<'c>, TableError> {
-        self.begin_hidden_load(changing, schema, true).await
+    /// old table refer to the new one. The old table must be locked against writes before the load completes. The
+    /// caller must hold the schema lock until the load is dropped.
+    pub(in crate::admin) async fn begin_move(&self, schema: Schema) -> Result<BulkLoad<'_>, TableError> {
+        self.begin_hidden_load(schema, true).await
     }
 
     /// Starts loading a reserved replicated table, which opens on all its nodes when the load finishes.
@@ -132,15 +133,10 @@ impl Admin {
         placeholder: Option<ReservedName>,
     ) -> BulkLoad<'c> {
         let way = LoadMode::Reserved { sealed: table.schema().version(), fence: None, rows, placeholder };
-        BulkLoad { admin: self, changing, table, way, is_transformation: false, finished: false }
+        BulkLoad::new(self, changing, table, way)
     }
 
-    async fn begin_hidden_load<'c>(
-        &'c self,
-        changing: Option<MutexGuard<'c, ()>>,
-        schema: Schema,
-        moves: bool,
-    ) -> Result<BulkLoad<'c>, TableError> {
+    async fn begin_hidden_load(&self, schema: Schema, moves: bool) -> Result<BulkLoad<'_>, TableError> {
         let name = schema.name().to_owned();
         if database_number(&name).is_some() {
             let cause = "the schema of the databases db0…db15 is fixed, so they cannot be recreated; load the rows into the existing database";
@@ -173,8 +169,7 @@ impl Admin {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load =
-            BulkLoad { admin: self, changing, table, way, is_transformation: false, finished: false };
+        let bulk_load = BulkLoad::new(self, None, table, way);
         if bulk_load.table.local()?.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
@@ -185,73 +180,31 @@ impl Admin {
         Ok(bulk_load)
     }
 
-    /// Starts loading into an existing table. Loaded rows are added, replacing rows with the same key. Until
-    /// the load finishes, writes to a local table fail with `Transforming`.
-    ///
-    /// # Errors
-    /// `NoTable`, `Loading`, `DiscFull`, `Store`.
-    pub fn bulk_load_in_place<'f, 'c: 'f>(&'c self, name: &'f str) -> Boxed<'f, BulkLoad<'c>> {
-        Box::pin(async move {
-            let changing = self.changing.lock().await;
-            self.directory().check_arrived(name)?;
-            let table = self.directory.get(name)?;
-            if table.is_remote() {
-                // Another node may have changed the schema.
-                table.ask(Request::Schema).await?;
-            }
-            // A replicated table is never locked, because its group would release the lock when this node restarts.
-            if table.is_remote() || table.is_shared() {
-                let way = LoadMode::Elsewhere { partitions: None, large_rows: Vec::new() };
-                return Ok(BulkLoad {
-                    admin: self,
-                    changing: Some(changing),
-                    table,
-                    way,
-                    is_transformation: false,
-                    finished: true,
-                });
-            }
-            // A damaged table must be cleared first.
-            table.check_replaceable()?;
-            let sealed = table.next_schema_version();
-            let way = LoadMode::InPlace { sealed, begun: false };
-            // Create the guard first, so that writes are unblocked if this future is dropped.
-            let bulk_load = BulkLoad {
-                admin: self,
-                changing: Some(changing),
-                table,
-                way,
-                is_transformation: false,
-                finished: false,
-            };
-            bulk_load.table.set_version(sealed, true).await?;
-            Ok(bulk_load)
-        })
+    /// Starts loading into a replicated table, whose other writers are not blocked. Loaded rows are added, replacing
+    /// rows with the same key.
+    pub(in crate::admin) async fn bulk_load_in_place(&self, name: &str) -> Result<BulkLoad<'_>, TableError> {
+        self.directory().check_arrived(name)?;
+        let table = self.directory.get(name)?;
+        if table.is_remote() {
+            // Another node may have changed the schema.
+            table.ask(Request::Schema).await?;
+        }
+        Ok(BulkLoad::new(self, None, table, LoadMode::Elsewhere { partitions: None, large_rows: Vec::new() }))
     }
 }
 
 impl<'c> BulkLoad<'c> {
+    fn new(admin: &'c Admin, changing: Option<MutexGuard<'c, ()>>, table: Arc<Table>, way: LoadMode) -> Self {
+        Self { admin, _changing: changing, table, way, is_transformation: false, finished: false }
+    }
+
     /// The table that is being loaded.
-    #[must_use]
-    pub fn table(&self) -> &Arc<Table> {
+    pub(in crate::admin) fn table(&self) -> &Arc<Table> {
         &self.table
     }
 
-    /// Whether the table's schema may have changed since [`Catalog::schema_epoch`](crate::Catalog::schema_epoch) returned `schema_epoch`.
-    /// The schema cannot change during the load.
-    #[must_use]
-    pub fn has_changed_since(&self, schema_epoch: u64) -> bool {
-        !self.is_elsewhere() && self.table.check_epoch(schema_epoch).is_err()
-    }
-
-    /// Whether the rows are sent to other nodes as ordinary commits.
-    #[must_use]
-    pub fn is_elsewhere(&self) -> bool {
-        matches!(self.way, LoadMode::Elsewhere { .. })
-    }
-
-    /// Declares that the rows of a hidden successor have another shape. It is locked like a reserved table, so that its
-    /// rows, which replace others, are not refused for `max_memory`.
+    /// Declares that the rows of a hidden successor are transformed or restored. It is locked like a reserved table, so
+    /// that its rows, which replace others, are not refused for `max_memory`.
     pub(in crate::admin) async fn begin_transformation(&mut self) -> Result<(), TableError> {
         self.is_transformation = true;
         Ok(self.table.set_version(self.table.schema_version(), true).await?)
@@ -268,21 +221,19 @@ impl<'c> BulkLoad<'c> {
     ///
     /// # Errors
     /// `NoTable` if the table has no such partition; `NoQuorum`, `OutcomeUnknown`.
-    pub fn select_partitions<'f>(&'f mut self, names: &'f [String]) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let all = self.table.first_version().partitions().map_or(&[][..], |of| of.names());
-            let position = |name: &String| {
-                all.iter().position(|of| of == name).ok_or_else(|| TableError::NoTable(name.clone()))
-            };
-            let selected = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
-            for name in if names.is_empty() { all } else { names } {
-                self.admin.reset_if_lost(name).await?;
-            }
-            if let LoadMode::Elsewhere { partitions, .. } = &mut self.way {
-                *partitions = Some(selected).filter(|selected| !selected.is_empty());
-            }
-            Ok(())
-        })
+    pub(in crate::admin) async fn select_partitions(&mut self, names: &[String]) -> Result<(), TableError> {
+        let all = self.table.first_version().partitions().map_or(&[][..], |of| of.names());
+        let position = |name: &String| {
+            all.iter().position(|of| of == name).ok_or_else(|| TableError::NoTable(name.clone()))
+        };
+        let selected = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
+        for name in if names.is_empty() { all } else { names } {
+            self.admin.reset_if_lost(name).await?;
+        }
+        if let LoadMode::Elsewhere { partitions, .. } = &mut self.way {
+            *partitions = Some(selected).filter(|selected| !selected.is_empty());
+        }
+        Ok(())
     }
 
     fn selection(&self) -> Option<(&Partitioned, &[usize])> {
@@ -291,8 +242,7 @@ impl<'c> BulkLoad<'c> {
     }
 
     /// Whether a row belongs to the selected partitions. Other rows must not be loaded.
-    #[must_use]
-    pub fn selects(&self, row: &Row) -> bool {
+    pub(in crate::admin) fn selects(&self, row: &Row) -> bool {
         self.selection().is_none_or(|(of, selected)| selected.contains(&of.of_row(row.key())))
     }
 
@@ -300,48 +250,35 @@ impl<'c> BulkLoad<'c> {
     ///
     /// # Errors
     /// Same as [`BulkLoad::put`].
-    pub fn clear(&mut self) -> Boxed<'_, ()> {
-        Box::pin(async move {
-            // Unlike `Request::Clear`, a commit also works on a read-only table.
-            let ops = vec![TableOp { table: self.table.id(), op: Op::Clear }];
-            let Some(of) = self.table.first_version().partitions() else { return self.submit(ops).await };
-            let clear = Commit { ops, ..Commit::default() }.encode()?;
-            for index in 0..of.names().len() {
-                if self.selection().is_none_or(|(_, selected)| selected.contains(&index)) {
-                    self.table.ask_at(of.destination(index), Request::Commit(clear.clone())).await?;
-                }
+    pub(in crate::admin) async fn clear(&mut self) -> Result<(), TableError> {
+        // Unlike `Request::Clear`, a commit also works on a read-only table.
+        let ops = vec![TableOp { table: self.table.id(), op: Op::Clear }];
+        let Some(of) = self.table.first_version().partitions() else { return self.submit(ops).await };
+        let clear = Commit { ops, ..Commit::default() }.encode()?;
+        for index in 0..of.names().len() {
+            if self.selection().is_none_or(|(_, selected)| selected.contains(&index)) {
+                self.table.ask_at(of.destination(index), Request::Commit(clear.clone())).await?;
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
-    /// Loads rows, skipping expired ones. Row versions are not preserved. Records are not validated, so the
+    /// Loads rows in place, skipping expired ones. Row versions are not preserved. Records are not validated, so the
     /// caller must ensure that they match the schema.
     ///
     /// # Errors
     /// `DiscFull`, `Store`, `OutcomeUnknown`.
-    pub async fn put(&mut self, rows: &[Row]) -> Result<(), TableError> {
+    pub(in crate::admin) async fn put(&mut self, rows: &[Row]) -> Result<(), TableError> {
         let (now_ms, limits) = (self.table.now_ms(), self.admin.local.store().limits());
-        let is_hidden = matches!(self.way, LoadMode::Aside { .. } | LoadMode::Reserved { .. });
-        let is_reserved = matches!(self.way, LoadMode::Reserved { .. });
-        let whole_bytes_max = if is_reserved { limits.piece_bytes() } else { LOCAL_ROW_BYTES_MAX };
         let mut batch = Batch::new(BATCH_ROWS, limits);
         for row in rows.iter().filter(|row| !row.is_expired(now_ms)) {
-            let is_large = row.memory() > whole_bytes_max;
             if let LoadMode::Elsewhere { large_rows, .. } = &mut self.way
                 && !limits.fits_in_commit(row)
             {
                 large_rows.push(row.clone());
             } else if let Some(additions) = add_to_bag(row) {
-                for op in additions {
-                    batch.push(op);
-                    // Readers see all records of a key appear at once.
-                    if is_hidden || is_large {
-                        self.write(batch.take_if_full()).await?;
-                    }
-                }
-            } else if is_large {
-                self.put_large(row).await?;
+                // Readers see all records of a key appear at once.
+                additions.for_each(|op| batch.push(op));
             } else {
                 batch.push(put(row));
             }
@@ -350,34 +287,20 @@ impl<'c> BulkLoad<'c> {
         self.write(batch.take()).await
     }
 
-    async fn put_large(&mut self, row: &Row) -> Result<(), TableError> {
-        let schema = Schema::clone(&self.table.schema());
-        for ops in large_row::commits(row, &schema, self.admin.local.store().limits()) {
-            match self.write(Some(ops)).await {
-                Err(cause) if large_row::was_evicted(&cause, &schema) => {
-                    return self.write(Some(vec![delete(row.key())])).await;
-                }
-                written => written?,
-            }
-        }
-        Ok(())
+    /// Deletes a row in place.
+    pub(in crate::admin) async fn delete(&mut self, key: &[u8]) -> Result<(), TableError> {
+        self.write(Some(vec![delete(key)])).await
     }
 
-    /// Adds the rows that [`put`](Self::put) has set aside.
-    async fn add_large_rows(&mut self) -> Result<(), TableError> {
-        let LoadMode::Elsewhere { large_rows, .. } = &mut self.way else { return Ok(()) };
-        let rows = std::mem::take(large_rows);
-        if rows.is_empty() {
-            return Ok(());
-        }
-        drop(self.changing.take());
-        let schema = Schema::clone(&self.table.schema());
-        if let Some(replacement) = self.admin.replace_rows(&schema, RestoreInto::PresentRows).await? {
-            replacement.put(rows).await;
-            return replacement.finish().await;
-        }
-        // The table cannot migrate, so each row must fit in one commit.
-        for row in &rows {
+    /// Takes the rows that [`put`](Self::put) has set aside.
+    pub(in crate::admin) fn take_large_rows(&mut self) -> Vec<Row> {
+        let LoadMode::Elsewhere { large_rows, .. } = &mut self.way else { return Vec::new() };
+        std::mem::take(large_rows)
+    }
+
+    /// Loads each row with one commit, whatever its size.
+    pub(in crate::admin) async fn put_whole(&mut self, rows: &[Row]) -> Result<(), TableError> {
+        for row in rows {
             self.write(Some(add_to_bag(row).map_or_else(|| vec![put(row)], Vec::from_iter))).await?;
         }
         Ok(())
@@ -387,12 +310,7 @@ impl<'c> BulkLoad<'c> {
         let (Some(ops), table) = (ops, self.table.id()) else { return Ok(()) };
         let ops = Vec::from_iter(ops.into_iter().map(|op| TableOp { table, op }));
         // The old rows may be gone already, but their memory is freed and reported only after a delay.
-        let retries = if matches!(self.way, LoadMode::InPlace { .. } | LoadMode::Elsewhere { .. }) {
-            MEMORY_RETRIES
-        } else {
-            0
-        };
-        for _ in 0..retries {
+        for _ in 0..MEMORY_RETRIES {
             match self.submit(ops.clone()).await {
                 Err(TableError::OutOfMemory(_)) => tokio::time::sleep(MEMORY_RETRY_PAUSE).await,
                 written => return written,
@@ -406,18 +324,14 @@ impl<'c> BulkLoad<'c> {
             return self.table.commit_elsewhere(ops.into()).await.map(drop);
         }
         let mut checks = Vec::new();
-        if let LoadMode::InPlace { sealed, .. } | LoadMode::Reserved { sealed, .. } = &self.way {
+        if let LoadMode::Reserved { sealed, .. } = &self.way {
             checks.push(Check::Schema { table: self.table.id(), version: *sealed });
         } else if self.is_transformation {
             checks.push(Check::Schema { table: self.table.id(), version: self.table.schema_version() });
         }
         let time_ms = self.table.now_ms();
         let commit = Commit { time_ms, checks, ops, with_before: false };
-        let applied = self.table.replica().commit(&commit).await;
-        if let LoadMode::InPlace { begun, .. } = &mut self.way {
-            *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
-        }
-        match applied {
+        match self.table.replica().commit(&commit).await {
             // The reservation was revoked.
             Err(StoreError::NoTable(_)) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::Transforming(self.table.name()))
@@ -438,45 +352,10 @@ impl<'c> BulkLoad<'c> {
         }
     }
 
-    /// Completes the load and makes the rows visible. If the rows were loaded into a hidden table, its
-    /// indexes are built first, which takes O(n log n) time.
-    ///
-    /// # Errors
-    /// After `DiscFull` or `Store`, a hidden table is discarded, and a table loaded in place keeps rejecting
-    /// writes. After `OutcomeUnknown`, the load may have completed.
-    pub fn finish(mut self) -> Boxed<'c, Arc<Table>> {
-        Box::pin(async move {
-            self.add_large_rows().await?;
-            if let LoadMode::Reserved { .. } = self.way
-                && let Some(group) = self.admin.router.group_of_id(self.table.id())
-            {
-                self.admin.allocator(&self.table.name())?.await_quorum(group).await?;
-            }
-            // This step of a bulk load cannot be cancelled.
-            self.complete(&Arc::default()).await?;
-            if let LoadMode::Aside { moves: true, .. } = self.way {
-                let rows = self.table.local()?;
-                rows.store().notify_rows_replaced(rows.copy(), rows.clock());
-            }
-            match self.way {
-                // The catalog creates its own handle for a replicated table, as on every other node.
-                LoadMode::Reserved { .. } => self.admin.directory.get(&self.table.name()),
-                _ => Ok(self.table.clone()),
-            }
-        })
-    }
-
-    /// Like `finish`, but keeps the schema lock so that the caller can undo its own steps on failure. `job`
-    /// can be cancelled until just before the table becomes visible.
+    /// Completes the load and makes the rows visible. If the rows were loaded into a hidden table, its indexes are
+    /// built first, which takes O(n log n) time. `job` can be cancelled until just before the table becomes visible.
     pub(in crate::admin) async fn complete(&mut self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         match &self.way {
-            LoadMode::InPlace { sealed, .. } => {
-                self.table.set_version(sealed + 1, false).await?;
-                self.finished = true;
-                // The caller removes its load-in-progress marker next, so sync the rows regardless of the
-                // table's durability.
-                Ok(self.table.store().all_synced().await?)
-            }
             LoadMode::Reserved { .. } => {
                 job.decide()?;
                 self.open_reserved().await?;
@@ -494,18 +373,27 @@ impl<'c> BulkLoad<'c> {
                 }
                 self.install().await
             }
-            LoadMode::Elsewhere { .. } => Ok(()),
+            LoadMode::Spare | LoadMode::Elsewhere { .. } => Ok(()),
         }
     }
 
     /// Makes a reserved table visible on all nodes, in place of the fenced table if there is one.
     pub(in crate::admin) async fn open_reserved(&mut self) -> Result<(), TableError> {
+        self.prepare_opening().await?;
         let LoadMode::Reserved { fence, rows, placeholder, .. } = &mut self.way else { return Ok(()) };
-        let Some(placeholder) = placeholder else { return rows.open(fence.as_mut()).await };
+        placeholder.as_mut().unwrap_or(rows).open(fence.as_mut()).await
+    }
+
+    /// Opens the rows of a reserved table in a data group, where they stay invisible. Returns the table or placeholder
+    /// that the main group must open.
+    pub(in crate::admin) async fn prepare_opening(&mut self) -> Result<TableId, TableError> {
+        let LoadMode::Reserved { rows, placeholder: Some(placeholder), .. } = &mut self.way else {
+            return Ok(self.table.id());
+        };
         placeholder.check_held()?;
         // If the placeholder does not open, `garbage.rs` deletes the rows.
         rows.open(None).await.map_err(TableError::before_switch)?;
-        placeholder.open(fence.as_mut()).await
+        Ok(placeholder.id)
     }
 
     /// Builds the indexes that a hidden table lacks.
@@ -519,62 +407,59 @@ impl<'c> BulkLoad<'c> {
 
     /// Defines the loaded table, replacing the old one if there is one.
     async fn install(&mut self) -> Result<(), TableError> {
+        let (admin, Some(change)) = (self.admin, self.announce()?) else { return Ok(()) };
+        admin.change(&*admin.local.replica, &change, || self.take_effect()).await
+    }
+
+    /// Returns the change that puts a hidden table in the place of its name. Once the store has applied it, call
+    /// [`take_effect`](Self::take_effect). A spare has none.
+    pub(in crate::admin) fn announce(&self) -> Result<Option<SchemaChange>, TableError> {
+        let LoadMode::Aside { schema, replaces, moves } = &self.way else { return Ok(None) };
+        let (table, definition) = (self.table.id(), definition(schema)?);
+        let Some(old) = replaces else { return Ok(Some(SchemaChange::Define { table, definition })) };
+        if *moves {
+            self.admin.directory.moved.expect_move(old);
+        }
+        Ok(Some(SchemaChange::Replace { table, definition, replaces: old.id() }))
+    }
+
+    /// Publishes a hidden table that the store has defined.
+    pub(in crate::admin) fn take_effect(&mut self) {
         let Self { admin, table, way: LoadMode::Aside { schema, replaces, moves }, finished, .. } = self
         else {
-            return Ok(());
+            return;
         };
-        let (admin, id, definition) = (*admin, table.id(), definition(schema)?);
-        let Some(old) = replaces else {
-            let define = SchemaChange::Define { table: id, definition };
-            let in_force = || {
-                *finished = true;
+        *finished = true;
+        match replaces {
+            // Redirect the old table's handles to the new table.
+            Some(old) if *moves => admin.directory.write().lead_on(schema.name(), old, table),
+            _ => {
+                replaces.iter().for_each(|old| old.mark_dropped());
                 admin.directory.write().set_replica(schema.name(), Some(table.clone()));
-            };
-            return admin.change(&*admin.local.replica, &define, in_force).await;
-        };
-        let replace = SchemaChange::Replace { table: id, definition, replaces: old.id() };
-        if *moves {
-            admin.directory.moved.expect_move(old);
-        }
-        let in_force = || {
-            *finished = true;
-            if *moves {
-                // Redirect the old table's handles to the new table.
-                admin.directory.write().lead_on(schema.name(), old, table);
-            } else {
-                old.mark_dropped();
-                admin.directory.write().set_replica(schema.name(), Some(table.clone()));
-                admin.local.feed.close(old.id());
+                replaces.iter().for_each(|old| admin.local.feed.close(old.id()));
             }
-        };
-        let installed = admin.change(&*admin.local.replica, &replace, in_force).await;
-        if *moves && !*finished {
-            admin.directory.moved.forget_move(old);
         }
-        installed
     }
 }
 
 impl Drop for BulkLoad<'_> {
     fn drop(&mut self) {
+        let table = self.table.id();
         match &self.way {
             _ if self.finished => {}
             LoadMode::Aside { replaces, moves, .. } => {
-                self.admin.local.discard_undefined_table(self.table.id());
+                self.admin.local.discard_undefined_table(table);
                 if let Some(old) = replaces.as_ref().filter(|_| *moves) {
+                    self.admin.directory.moved.forget_move(old);
                     drop(old.set_version(old.next_schema_version(), false));
                 }
             }
-            LoadMode::InPlace { begun: true, .. }
-            | LoadMode::Reserved { .. }
-            | LoadMode::Elsewhere { .. } => {}
-            LoadMode::InPlace { sealed, .. } => drop(self.table.set_version(sealed + 1, false)),
+            LoadMode::Spare => {
+                let checks = vec![Check::Schema { table, version: self.table.schema_version() }];
+                let (time_ms, ops) = (self.table.now_ms(), vec![TableOp { table, op: Op::Clear }]);
+                drop(self.table.replica().commit(&Commit { time_ms, checks, ops, with_before: false }));
+            }
+            LoadMode::Reserved { .. } | LoadMode::Elsewhere { .. } => {}
         }
-    }
-}
-
-impl std::fmt::Debug for BulkLoad<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Refill").field("table", &self.table).finish_non_exhaustive()
     }
 }

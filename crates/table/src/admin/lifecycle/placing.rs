@@ -12,7 +12,6 @@ use super::reservation::Claim;
 use crate::admin::Admin;
 use crate::admin::allocator::GroupPlace;
 use crate::admin::backup::bulk_load::BulkLoad;
-use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -43,23 +42,10 @@ impl Admin {
         self.allocator(name)?.group(name, schema.placement(), schema.storage()).await
     }
 
-    /// Starts loading a new table. If this node is not in its group, the table is first created
-    /// on the group's nodes, and so is visible during the load.
-    pub(in crate::admin) fn begin_placed<'c>(
-        &'c self,
-        changing: MutexGuard<'c, ()>,
-        schema: Schema,
-    ) -> Boxed<'c, BulkLoad<'c>> {
-        Box::pin(async move {
-            let schema = schema.alter().version(1).build()?;
-            let (name, place) = (schema.name().to_owned(), self.group_for(&schema).await?);
-            if place.here.is_some() {
-                return self.reserve_in(Some(changing), schema, place, Claim::NEW).await;
-            }
-            drop(changing);
-            self.allocator(&name)?.create(place.number, schema).await?;
-            self.bulk_load_in_place(&name).await
-        })
+    /// Starts loading a new table, whose group must have a replica on this node. The caller holds the schema lock.
+    pub(in crate::admin) async fn begin_placed(&self, schema: Schema) -> Result<BulkLoad<'_>, TableError> {
+        let place = self.group_for(&schema).await?;
+        self.reserve_in(None, schema.alter().version(1).build()?, place, Claim::NEW).await
     }
 
     /// Creates a table in a data group, either here or through one of the group's nodes. Returns `None` if

@@ -10,7 +10,7 @@ use crate::error::TableError;
 use crate::router::remote::FencePurpose;
 use crate::schema::Schema;
 
-impl Migration<'_> {
+impl Migration<'_, '_> {
     /// Gives the source the eventual schema `after`, if it is still empty once writes are blocked.
     pub(super) async fn make_eventual(&self, after: &Schema, claim: Claim) -> Result<(), TableError> {
         let (admin, name) = (self.admin, after.name());

@@ -31,7 +31,7 @@ pub(super) enum Fenced<'m> {
     InSession,
 }
 
-impl<'m> Migration<'m> {
+impl<'m> Migration<'m, '_> {
     /// Fences the source and copies the last changes to a quorum of the target's nodes. Returns `false` if the fence
     /// was lifted because that did not succeed within its time limit.
     pub(super) async fn fenced_round(
@@ -124,26 +124,27 @@ impl<'m> Migration<'m> {
 /// Blocks writes to a local table. Dropping this unblocks them, unless the table was given up.
 pub(super) struct LocalLock<'m> {
     admin: &'m Admin,
-    table: &'m Arc<Table>,
+    table: Arc<Table>,
+    is_kept: bool,
 }
 
 impl<'m> LocalLock<'m> {
-    pub(super) async fn take(admin: &'m Admin, table: &'m Arc<Table>) -> Result<Self, TableError> {
-        let (lock, local) = (Self { admin, table }, table.first_version());
+    pub(super) async fn take(admin: &'m Admin, table: &Arc<Table>) -> Result<Self, TableError> {
+        let (lock, local) = (Self { admin, table: table.clone(), is_kept: false }, table.first_version());
         // This waits for running commits.
         local.set_version(local.next_schema_version(), true).await?;
         Ok(lock)
     }
 
     /// Leaves a table locked, because its handles now lead to its successor.
-    pub(super) fn keep(self) {
-        std::mem::forget(self);
+    pub(super) fn keep(mut self) {
+        self.is_kept = true;
     }
 
     /// Durably marks the table as replaced. It then stays locked until the outcome of its job is known, even across
     /// a restart.
     pub(super) async fn give_up(self) -> Result<(), TableError> {
-        self.admin.local.mark_given_up(self.table, true)?;
+        self.admin.local.mark_given_up(&self.table, true)?;
         self.admin.local.own_is_synced().await
     }
 }
@@ -151,7 +152,7 @@ impl<'m> LocalLock<'m> {
 impl Drop for LocalLock<'_> {
     fn drop(&mut self) {
         let local = self.table.first_version();
-        if !local.is_given_up() {
+        if !self.is_kept && !local.is_given_up() {
             drop(local.set_version(local.next_schema_version(), false));
         }
     }

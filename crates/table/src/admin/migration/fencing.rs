@@ -13,12 +13,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use mnemon_control::{JobChange, Verdict};
 use mnemon_store::two_phase::{Stage, Unfinished};
-use mnemon_store::{Fence, Group, GroupId, GuardedChange, Replica, StoreError, TableId};
+use mnemon_store::{Fence, Group, GroupId, GuardedChange, Predecessor, Replica, StoreError, TableId};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::Admin;
 use crate::admin::repair::cleanup::lift_if_aborted;
-use crate::directory::parent_of;
+use crate::directory::{is_numbered, parent_of};
 use crate::error::TableError;
 use crate::router::remote::{FencePurpose, Reply, Request};
 use crate::router::row_transfer::random_number;
@@ -204,6 +204,11 @@ impl MoveFence {
     /// Gives the fenced table the rows of one that this node has reserved in the same group.
     pub(super) async fn replace_rows(&mut self, table: TableId) -> Result<(), TableError> {
         self.decide(GuardedChange::ReplaceRows { table, replaces: self.table, fence: self.id }).await
+    }
+
+    /// The fenced table, for a joint switch.
+    pub(super) fn predecessor(&self) -> Predecessor {
+        Predecessor { table: self.table, fence: self.id, keeps_id: is_numbered(self.table) }
     }
 
     /// Drops the fenced table.

@@ -48,7 +48,7 @@ async fn migrate(
     let source = &admin.directory().user_table(schema.name())?.newest_handle();
     let before = &Schema::clone(&source.schema());
     let rekeying = Rekeying::between(before, &schema);
-    let mut load = admin.begin_move(None, schema).await?;
+    let mut load = admin.begin_move(schema).await?;
     // Otherwise writes would wait while the indexes are built.
     load.build_indexes(progress).await?;
     if mapping.is_some() {

@@ -1,4 +1,4 @@
-//! The job that transforms or restores a strong replicated table. It needs a closure or a file, so it ends with the
+//! The job that transforms a strong replicated table. It needs a closure, so it ends with the
 //! node that submits it. `reshaping.rs` has the transformations that any node can run.
 //!
 //! A partitioned table gets new partitions, and the switch in the main group completes the job. An unpartitioned
@@ -10,9 +10,7 @@ use std::sync::Arc;
 use mnemon_control::{AttemptId, Verdict};
 use mnemon_store::SchemaJob;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
-use super::restoring::Backup;
 use super::staging::{Staging, aborted};
 use super::target::Target;
 use super::{Copying, Migration};
@@ -22,27 +20,17 @@ use crate::admin::jobs::IfBusy;
 use crate::admin::lifecycle::reservation::{Claim, Replaces};
 use crate::directory::Moving;
 use crate::error::TableError;
-use crate::router::remote::{FencePurpose, StagingStep};
+use crate::router::remote::StagingStep;
 use crate::schema::{Consistency, Schema};
 use crate::table::Table;
 
-/// The source of a table's new rows.
-pub(super) enum NewRows {
-    /// The present rows, converted.
-    Mapped(RowMapping),
-    /// Only the rows of a backup.
-    Restored(Backup),
-    /// The present rows, and then those of a backup.
-    Merged(Backup),
-}
-
-/// A requested transformation or restore.
-pub(super) struct Rewrite {
+/// A requested transformation.
+struct Rewrite {
     /// The schema that the caller has seen.
-    pub(super) source: Schema,
-    /// The new schema, or `None` to keep the current one. The layout is always kept.
-    pub(super) schema: Option<Schema>,
-    pub(super) rows: NewRows,
+    source: Schema,
+    /// The new schema. The layout is always kept.
+    schema: Schema,
+    mapping: RowMapping,
 }
 
 /// The result of the steps before the switch.
@@ -52,15 +40,9 @@ struct Filled {
     staging: Option<Staging>,
 }
 
-/// A rewrite that continues if this is dropped. Its result is the number of records that it has copied.
-pub(super) type RewriteTask = JoinHandle<Result<u64, TableError>>;
-
-pub(super) async fn join(task: &mut RewriteTask) -> Result<u64, TableError> {
-    task.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
-}
-
 impl Admin {
-    /// Rewrites every record of a table whose schema is `source`. Returns the number of records.
+    /// Rewrites every record of a table whose schema is `source`. Returns the number of records. Continues if the
+    /// future is dropped.
     pub(crate) async fn transform_replicated(
         &self,
         source: Schema,
@@ -70,33 +52,20 @@ impl Admin {
         if source.is_eventual() {
             return Err(TableError::fixed_attributes(source.name()));
         }
-        join(
-            &mut self
-                .start_rewrite(Rewrite { source, schema: Some(schema), rows: NewRows::Mapped(mapping) })
-                .await?,
-        )
-        .await
-    }
-
-    /// Starts a rewrite in a task.
-    ///
-    /// # Errors
-    /// `NoQuorum`; `Transforming` if another job of the table is stalled.
-    pub(super) async fn start_rewrite(&self, rewrite: Rewrite) -> Result<RewriteTask, TableError> {
-        let name = rewrite.source.name();
+        let name = source.name();
         self.await_earlier_job(name).await?;
         self.allocator(name)?;
         self.directory.get(name)?;
-        Ok(tokio::spawn(self.shared().run_rewrite(rewrite)))
+        let task = tokio::spawn(self.shared().run_rewrite(Rewrite { source, schema, mapping }));
+        task.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
     }
 
     async fn run_rewrite(self: Arc<Self>, rewrite: Rewrite) -> Result<u64, TableError> {
         let (name, (report, mut reported)) = (rewrite.source.name().to_owned(), oneshot::channel());
-        let description = if matches!(rewrite.rows, NewRows::Mapped(_)) { "transform" } else { "restore" };
         let work = |admin: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
             admin.attempt_rewrite(rewrite, attempt, &progress, report).await.map(|()| Verdict::Done)
         };
-        let job = self.start_own_job(&name, description.to_owned(), IfBusy::Wait, work).await?;
+        let job = self.start_own_job(&name, "transform".to_owned(), IfBusy::Wait, work).await?;
         let job = job.ok_or_else(|| TableError::Transforming(name.clone()))?;
         let ended = self.job_result(&name, job).await.map(drop);
         // An attempt that has not reported by now cannot switch.
@@ -140,28 +109,22 @@ impl Admin {
     /// Runs the job's only attempt. It reports before the switch, because the end of the job drops this future.
     async fn attempt_rewrite(
         &self,
-        Rewrite { source, schema, rows }: Rewrite,
+        Rewrite { source, schema, mapping }: Rewrite,
         attempt: AttemptId,
         progress: &SchemaJob,
         report: oneshot::Sender<Result<Filled, TableError>>,
     ) -> Result<(), TableError> {
         let table = self.directory.get(source.name())?.newest_handle();
         let (before, version) = self.current_schema(&table).await?;
-        let is_as_seen = match rows {
-            NewRows::Mapped(_) => before == source,
-            NewRows::Restored(_) | NewRows::Merged(_) => {
-                before.kind() == source.kind() && before.has_records_of(&source)
-            }
-        };
-        if !is_as_seen || before.is_eventual() {
+        if before != source || before.is_eventual() {
             return Err(TableError::Transforming(table.name()));
         }
-        let after = with_layout_of(&before, schema.as_ref().unwrap_or(&before), version)?;
+        let after = with_layout_of(&before, &schema, version)?;
         let (target, _moving) = self.target_in_place(&table, &after, attempt).await?;
         let migration = Migration { admin: self, source: &table, before: &before, progress, attempt };
         // The previous job may have switched the table since its schema was read.
         migration.check_schema().await?;
-        match migration.fill_with(target, rows).await {
+        match migration.fill(Copying::new(target, Some(mapping))).await {
             Ok((Copying { target: Target::Staged(staging), .. }, records)) => {
                 report.send(Ok(Filled { records, staging: Some(staging) })).map_err(|_| aborted())
             }
@@ -171,25 +134,6 @@ impl Admin {
                 migration.switch(filled?.0).await
             }
         }
-    }
-}
-
-impl<'m> Migration<'m> {
-    /// Fills the target and fences the source.
-    async fn fill_with(&self, target: Target<'m>, rows: NewRows) -> Result<(Copying<'m>, u64), TableError> {
-        let ((mut copying, records), backup) = match rows {
-            NewRows::Mapped(mapping) => return self.fill(Copying::new(target, Some(mapping))).await,
-            NewRows::Merged(backup) => (self.fill(Copying::new(target, None)).await?, backup),
-            NewRows::Restored(backup) => ((Copying::new(target, None), 0), backup),
-        };
-        let mut groups = copying.target.groups(self.admin);
-        // Staged rows are in the table's own group.
-        groups.extend(self.admin.directory().group_of(self.before.name()).filter(|_| groups.is_empty()));
-        self.await_quorum(groups.clone()).await?;
-        backup.load(self.source, &mut copying, self.progress).await?;
-        self.await_quorum(groups).await?;
-        self.fence(&mut copying, FencePurpose::Discard).await?;
-        self.check_schema().await.map(|()| (copying, records))
     }
 }
 

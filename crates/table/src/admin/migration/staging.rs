@@ -1,7 +1,7 @@
 //! Stages new rows for an unpartitioned table in the table's own group, on behalf of any node.
 //!
 //! One replica holds the reservation and the fence in a session. If the session ends before the switch, both are
-//! released and the table is unchanged.
+//! released and the table is unchanged. A prepared joint switch (`restoring.rs`) keeps both until it is resolved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::directory::{APPLY_TIMEOUT, StoredDefinition, definition, new_rows, ta
 use crate::error::TableError;
 use crate::local::LocalTable;
 use crate::router::Destination;
-use crate::router::remote::{RemoteSession, Reply, Request, StagingStep};
+use crate::router::remote::{RemoteSession, Reply, Request, StagingStep, undecodable};
 use crate::schema::{Schema, Storage};
 use crate::table_version::TableVersion;
 
@@ -44,6 +44,17 @@ impl Staging {
     }
 
     pub(super) async fn run(&self, step: StagingStep) -> Result<(), TableError> {
+        self.ask(step).await?.flag().map(drop)
+    }
+
+    /// The check with which a joint switch replaces the fenced table.
+    pub(super) async fn successor(&self) -> Result<Check<'static>, TableError> {
+        let Reply::Commit(commit) = self.ask(StagingStep::Describe).await? else { return Err(undecodable()) };
+        let (table, replaces) = Commit::decode(&commit)?.successors().next().ok_or_else(undecodable)?;
+        Ok(Check::Successor { table, replaces })
+    }
+
+    async fn ask(&self, step: StagingStep) -> Result<Reply, TableError> {
         match self
             .0
             .ask(Request::Stage { session: self.0.id, step })
@@ -51,7 +62,7 @@ impl Staging {
             .map_err(TableError::after_routing)?
         {
             Reply::NoSession => Err(aborted()),
-            reply => reply.flag().map(drop),
+            reply => Ok(reply),
         }
     }
 }
@@ -150,6 +161,11 @@ impl Admin {
             StagingStep::Switch => {
                 self.router.sessions.close(session);
                 staged.switch(self, replica).await?;
+            }
+            StagingStep::Describe => {
+                let replaces = Some(staged.fence.as_ref().ok_or_else(aborted)?.predecessor());
+                let checks = vec![Check::Successor { table: staged.rows.id, replaces }];
+                return Ok(Reply::Commit(Commit { checks, ..Commit::default() }.encode()?));
             }
         }
         Ok(Reply::Flag(true))

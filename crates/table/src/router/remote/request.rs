@@ -435,6 +435,8 @@ pub(crate) enum StagingStep {
     Fence,
     /// Replaces the fenced table with the staged rows.
     Switch,
+    /// Returns a [`Commit`] whose check does the same in a joint switch. Needs format level 19.
+    Describe,
 }
 
 #[cfg(test)]

@@ -161,7 +161,10 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
                 is_exclusive: row.is_exclusive,
                 is_value: row.is_value,
             });
-            group.transact(Step::Lock(*id, claims.collect())).await.map(Reply::Flag)
+            let is_locked = group.transact(Step::Lock(*id, claims.collect())).await?;
+            // A lock does not protect the successor of a table that was replaced during the wait.
+            tables.iter().try_for_each(|table| group.store().copy(table.first_version().id()).map(drop))?;
+            Ok(Reply::Flag(is_locked))
         }
         Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
         Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),

@@ -162,6 +162,14 @@ impl Coordinator {
         Box::pin(self.start(commit).map_ok(drop))
     }
 
+    /// Like `commit`, for a joint switch. The main group decides if it takes part, because it lifts the fence of a
+    /// job that ends, and so cannot stay prepared.
+    pub(crate) fn commit_switch(mut self, checks: Vec<Check<'static>>) -> Boxed<'static, ()> {
+        self.own_primary =
+            checks.iter().any(|check| check.table().is_in(GroupId::MAIN)).then_some(GroupId::MAIN);
+        self.commit(Commit { checks, ..Commit::default() })
+    }
+
     /// Like `commit`, for operations that are all in one group on this node. Returns their results.
     pub(super) fn commit_with_results(mut self, commit: Commit<'_>) -> Boxed<'static, Applied> {
         self.own_primary = commit.ops.first().and_then(|op| self.catalog.router().group_of_id(op.table));

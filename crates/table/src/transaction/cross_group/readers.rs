@@ -95,7 +95,11 @@ impl LocalTable {
         self.check_exists()?;
         match self.snapshot_unless_locked(ttl_ms) {
             Some(snapshot) => Ok(snapshot),
-            None => self.snapshot_under_lock(ttl_ms).await,
+            None => {
+                let snapshot = self.snapshot_under_lock(ttl_ms).await?;
+                // The prepared transaction may have been a restore.
+                if self.has_gone_on() { Err(TableError::Transforming(self.name())) } else { Ok(snapshot) }
+            }
         }
     }
 

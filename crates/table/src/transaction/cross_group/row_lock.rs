@@ -27,7 +27,7 @@ impl RowLock {
     }
 
     /// The lock for writing to all rows.
-    pub(super) fn exclusive(to: Destination) -> Self {
+    pub(crate) fn exclusive(to: Destination) -> Self {
         Self { to, key: None, is_exclusive: true, is_value: false }
     }
 

@@ -123,7 +123,10 @@ impl DatedRow {
         let (clock, shape) = (store.clock(), rows.shape());
         await_writers(store, &[(rows.id(), Some(key))]).await?;
         let (row, last_removal) = store.get_versioned(rows.copy(), key)?;
-        let (target, changed_at) = (Target::of(table)?, row.as_ref().map_or(last_removal, Row::version));
+        // Restored rows are older than the switch that has made them visible.
+        let switched_at = rows.since().max(rows.copy().swapped());
+        let (target, changed_at) =
+            (Target::of(table)?, row.as_ref().map_or(last_removal, Row::version).max(switched_at));
         if shape % 2 == 1 || rows.shape() != shape {
             return Err(StoreError::WriteLocked(rows.id()));
         }
