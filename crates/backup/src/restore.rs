@@ -229,7 +229,7 @@ impl<R: Read> Run<'_, R> {
         }
         // A unique index may still reject the backup. A table that cannot be cleared only needs more memory.
         if let (Clients::Waiting, Action::Existing { clear: true, schema, .. }) = (clients, action)
-            && !schema.has_unique_index()
+            && schema.index_specs().iter().all(|index| !index.is_unique)
         {
             drop(self.catalog.get(table.name())?.clear().await);
         }
@@ -241,7 +241,7 @@ impl<R: Read> Run<'_, R> {
         let (table, mode) = self.homes.adapt(self.catalog, &self.label, table, self.plan)?;
         let (name, is_created) = (table.name(), mode != Mode::Skip && self.created.remove(table.name()));
         let action = match self.restore.schema_of(name) {
-            // The tables of several nodes are merged.
+            // Local tables from several nodes are merged.
             Some(schema) if mode != Mode::Skip => Action::merging(schema),
             _ if is_created => Action::existing(&*self.catalog.get(name)?, true),
             _ => decide(self.catalog, &table, mode)?,

@@ -118,7 +118,6 @@ impl Store {
         held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
         held.check_unique(commit, &locations.ops)?;
-        held.check_swaps_writable(commit, &locations)?;
         held.prepare_swaps(commit, &locations, self.clock())?;
         if commit.with_before {
             self.announce_snapshot();

@@ -219,21 +219,23 @@ impl RowLocations<'_> {
 }
 
 impl LockSet<'_, '_> {
-    /// Rejects swaps of tables that cannot be written.
-    pub(super) fn check_swaps_writable(
+    /// Like `mark_swaps`, and also rejects swaps of tables that cannot be written.
+    pub(super) fn prepare_swaps(
         &self,
         commit: &Commit<'_>,
         locations: &RowLocations<'_>,
+        clock: u64,
     ) -> Result<(), StoreError> {
-        locations
-            .swaps(commit)
-            .flat_map(<[usize; 2]>::from)
-            .try_for_each(|place| self.copies[place].check_writable())
+        for (one, other) in locations.swaps(commit) {
+            self.copies[one].check_writable()?;
+            self.copies[other].check_writable()?;
+        }
+        self.mark_swaps(commit, locations, clock)
     }
 
     /// Rejects swaps of unlike tables. A checkpoint that includes the commit must write both tables, so both are
     /// marked as changed before the clock advances.
-    pub(super) fn prepare_swaps(
+    pub(super) fn mark_swaps(
         &self,
         commit: &Commit<'_>,
         locations: &RowLocations<'_>,

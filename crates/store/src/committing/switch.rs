@@ -47,7 +47,7 @@ impl Store {
         let entry = journal.map_or(Ok(None), |of| of.begin_switch(&commit, &locations.copies, changes))?;
         let shards = ShardLocks::take(&locations.copies, locations.needs(&commit));
         let mut held = LockSet { copies: &locations.copies, shards, indexes: Vec::new() };
-        held.prepare_swaps(&commit, &locations, self.clock())?;
+        held.mark_swaps(&commit, &locations, self.clock())?;
         let sequence = self.sequence(locations.copies.iter().any(|copy| copy.is_subscribed()));
         let mut context = self.context(commit.time_ms);
         entry.map(|entry| entry.note(context.version)).transpose()?;

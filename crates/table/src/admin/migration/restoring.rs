@@ -78,7 +78,7 @@ impl<'a> Restore<'a> {
     /// and returns whether it did. Call this for all tables before the first `begin`, which may take the schema lock.
     ///
     /// # Errors
-    /// Those of [`Admin::create`]; `Transforming` if the job is stalled.
+    /// Same as [`Admin::create`]; `Transforming` if the job is stalled.
     pub fn prepare<'f>(&'f mut self, schema: &'f Schema) -> Boxed<'f, bool> {
         Box::pin(async move {
             let (admin, name) = (self.admin, schema.name());
@@ -237,7 +237,7 @@ impl<'a> Restore<'a> {
     /// Switches the tables to their new rows.
     ///
     /// # Errors
-    /// After `OutcomeUnknown`, the tables have either all old rows or all new ones. Otherwise only those that
+    /// After `OutcomeUnknown`, the tables have either all old rows or all new ones. Otherwise only the tables that
     /// [`done`](Self::done) lists have changed.
     pub fn switch(&mut self) -> Boxed<'_, ()> {
         Box::pin(async move {
@@ -265,7 +265,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Discards whatever was not switched. Unlike dropping, this waits for the end of the jobs, and drops the tables
-    /// that were created in vain.
+    /// that were created but not restored.
     pub fn close(self) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let Self { admin, replacements, in_place, mut created, done, is_in_doubt, changing } = self;
