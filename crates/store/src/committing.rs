@@ -6,6 +6,7 @@ mod long;
 mod row;
 mod scanned;
 mod swap;
+mod switch;
 mod unique;
 
 use long::LongCommit;
@@ -289,6 +290,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Locked { .. }
                 | Check::Request { .. }
                 | Check::Pipeline { .. }
+                | Check::Successor { .. }
                 | Check::Unused { .. }
                 | Check::SchemaEpoch { .. } => {}
             }

@@ -219,8 +219,7 @@ impl RowLocations<'_> {
 }
 
 impl LockSet<'_, '_> {
-    /// Rejects invalid swaps. A checkpoint that includes the commit must write both tables, so both are
-    /// marked as changed before the clock advances.
+    /// Like `mark_swaps`, and also rejects swaps of tables that cannot be written.
     pub(super) fn prepare_swaps(
         &self,
         commit: &Commit<'_>,
@@ -228,10 +227,22 @@ impl LockSet<'_, '_> {
         clock: u64,
     ) -> Result<(), StoreError> {
         for (one, other) in locations.swaps(commit) {
+            self.copies[one].check_writable()?;
+            self.copies[other].check_writable()?;
+        }
+        self.mark_swaps(commit, locations, clock)
+    }
+
+    /// Rejects swaps of unlike tables. A checkpoint that includes the commit must write both tables, so both are
+    /// marked as changed before the clock advances.
+    pub(super) fn mark_swaps(
+        &self,
+        commit: &Commit<'_>,
+        locations: &RowLocations<'_>,
+        clock: u64,
+    ) -> Result<(), StoreError> {
+        for (one, other) in locations.swaps(commit) {
             let (one, other) = (self.copies[one], self.copies[other]);
-            for copy in [one, other] {
-                copy.check_writable()?;
-            }
             if !one.can_swap_with(other) {
                 return Err(StoreError::Unlike(one.id(), other.id()));
             }

@@ -107,7 +107,11 @@ impl LocalTable {
         self.check_exists()?;
         match self.read_unless_locked(&read) {
             Some(found) => Ok(found),
-            None => self.read_under_lock(read).await,
+            None => {
+                let found = self.read_under_lock(read).await?;
+                // The prepared transaction may have been a restore.
+                if self.has_gone_on() { Err(TableError::Transforming(self.name())) } else { Ok(found) }
+            }
         }
     }
 
