@@ -203,6 +203,7 @@ async fn a_transaction_during_a_restore_survives_in_no_table() {
     let ((first, second), mut calls) = (file.split_at(file.len() / 2), [None, Some(write)].into_iter());
     let open = || BackupReader::open("b", Halfway(first, second, calls.next().unwrap()));
     restore(node.catalog(), open, &RestorePlan::default(), &Progress::default()).await.unwrap();
+    drop(calls);
     assert!(node.changes().is_empty());
     for table in tables {
         assert_eq!(table.read(&1).await.unwrap(), Some((1, 0)), "{}", table.name());
