@@ -286,7 +286,8 @@ impl Store {
             log_from = log_from.min(directory.manifest().log_from);
         }
         // The image may show a part of a switch, so the sync must include that entry.
-        let image = self.image(&snapshot, change);
+        let mut image = self.image(&snapshot, change);
+        keep_spares(directory, &copies, report.holds_log, &mut image, &mut refs)?;
         journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         job.decide()?;
         let meta = image.encode()?;
@@ -357,6 +358,32 @@ impl Store {
             StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }.encode()?;
         Ok(if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() })
     }
+}
+
+/// Carries over the undefined tables of the previous checkpoint, which a restart has dropped. The rows of a damaged
+/// database may be in the files of such a table, if a restore has swapped the two.
+fn keep_spares(
+    directory: &DataDirectory,
+    copies: &[Arc<TableReplica>],
+    holds_log: bool,
+    image: &mut StoreImage,
+    refs: &mut Vec<TableFiles>,
+) -> Result<(), StoreError> {
+    let manifest = directory.manifest();
+    let is_needed = holds_log && copies.iter().any(|copy| copy.damaged().is_some() && copy.swapped() > 0);
+    if !is_needed || manifest.meta.is_empty() {
+        return Ok(());
+    }
+    for spare in StoreImage::decode(&manifest.meta)?.tables {
+        let id = spare.table;
+        if spare.definition.is_empty() && spare.rows.is_none() && image.tables.iter().all(|of| of.table != id)
+        {
+            refs.retain(|files| files.table() != id);
+            refs.extend(TableFiles::find(&manifest.checkpoints, id));
+            image.tables.push(spare);
+        }
+    }
+    Ok(())
 }
 
 /// Writes the tables and returns their files, or `None` for a table that is skipped for lack of space.

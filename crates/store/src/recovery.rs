@@ -276,7 +276,9 @@ impl Store {
         let swaps = swap::pairs(&commit.ops);
         let named = commit.ops.iter().flat_map(|op| iter::once(op.table).chain(op.op.other_table()));
         let tables: BTreeSet<TableId> = named.collect();
-        let holding: Vec<TableId> = tables.iter().copied().filter(|id| replay.holds(*id, clock)).collect();
+        // A checkpoint has left out a missing table, so its earlier rows cannot be replayed.
+        let is_settled = |id: TableId| replay.holds(id, clock) || !swaps.is_empty() && self.copy(id).is_err();
+        let holding: Vec<TableId> = tables.iter().copied().filter(|id| is_settled(*id)).collect();
         for table in tables {
             let is_in = holding.contains(&table);
             let Ok(copy) = self.copy(table) else { continue };

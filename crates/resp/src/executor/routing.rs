@@ -78,9 +78,9 @@ impl Executor {
     #[inline]
     pub(crate) fn run_unrouted(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
         match self.run_here(command, args) {
-            // A move may have begun since the route was chosen.
+            // A move or a restore may have begun since the route was chosen.
             Execution::Done(Answer::Failed(Failure::Rejected(Rejected::Locked), _))
-                if command.family == Family::Table
+                if (command.family == Family::Table || !self.database.is_shared())
                     && matches!(command.run, Run::Data(_))
                     && !self.serves_node() =>
             {

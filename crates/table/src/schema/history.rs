@@ -195,6 +195,22 @@ impl Schema {
         Self(Definition { definition_history: Some(Box::new(history)), ..self.0.clone() })
     }
 
+    /// Returns this schema for a restored table that keeps the layout of `present`, and so the record of its origin.
+    pub(crate) fn with_layout_history_of(&self, present: &Self) -> Self {
+        if self.0.definition_history.is_none() && present.0.definition_history.is_none() {
+            return self.clone();
+        }
+        let is_layout = |value: &SettingValue| {
+            matches!(value, SettingValue::Storage(_) | SettingValue::Copies(..) | SettingValue::Partitions(_))
+        };
+        let mut history = DefinitionHistory::of(self);
+        history.pending.retain(|value| !is_layout(value));
+        for value in DefinitionHistory::of(present).values.into_iter().filter(is_layout) {
+            history.set(value);
+        }
+        self.with_history(history)
+    }
+
     /// Whether the schema stores exactly this history.
     #[doc(hidden)]
     #[must_use]
@@ -260,6 +276,20 @@ mod tests {
         assert!(!admit(&mut history, &new, &old));
         assert!(admit(&mut history, &old, &new) && admit(&mut history, &old, &new));
         assert!(!admit(&mut history, &old.alter().index("val").build().unwrap(), &new));
+    }
+
+    #[test]
+    fn a_restored_table_remembers_who_has_chosen_its_layout() {
+        let (backed, ram) = (with_ttl(Some(5)), with_ttl(None));
+        let disc = ram.alter().storage(Storage::Disc).build().unwrap();
+        for (defined, is_operators) in [(&ram, true), (&disc, false)] {
+            let present = disc.with_history(DefinitionHistory::of(defined));
+            let restored = backed.with_layout_history_of(&present).alter().storage(Storage::Disc).build();
+            let history = DefinitionHistory::of(&restored.unwrap());
+            assert_eq!(history.is_set_by_operator(&SettingValue::Storage(Storage::Disc)), is_operators);
+            assert!(!history.is_set_by_operator(&SettingValue::Ttl(Some(5))));
+        }
+        assert_eq!(backed.with_layout_history_of(&disc), backed, "no history appears at level 18");
     }
 
     #[test]

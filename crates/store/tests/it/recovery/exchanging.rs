@@ -188,3 +188,55 @@ fn one_of_two_exchanged_tables_that_are_damaged_can_be_cleared_and_stays_usable(
     assert!(node.store().copy(TABLES[1]).unwrap().is_open());
     node.workers.close().unwrap();
 }
+
+/// Returns the disk and the rows after table 0 has taken the checkpointed rows of table 1, as in a restore.
+fn restored_from_spare() -> (FaultyDisc, String) {
+    let disc = FaultyDisc::new();
+    let mut node = filled(&disc);
+    (0..5).for_each(|number| commit(&node, vec![count(1, number)]));
+    node.perform(&Step::Maintain).unwrap();
+    commit(&node, vec![swap_rows(0, 1)]);
+    commit(&node, vec![TableOp { table: TABLES[1], op: Op::Clear }]);
+    node.sync();
+    let rows = all(&node).remove(0);
+    node.workers.close().unwrap();
+    (disc.restart(Fate::Kept), rows)
+}
+
+#[test]
+fn a_full_disc_loses_no_rows_of_a_database_whose_spare_was_dropped() {
+    for room in (0..1_000).step_by(50) {
+        let (disc, rows) = restored_from_spare();
+        let mut node = start(&disc).unwrap();
+        node.store().drop_copy(TABLES[1]).unwrap();
+        disc.set_capacity(Some(full::used(&disc) + room));
+        drop(node.perform(&Step::Maintain));
+        disc.set_capacity(None);
+        node.workers.close().unwrap();
+        let node = start(&disc.restart(Fate::Kept)).unwrap();
+        assert_eq!(all(&node)[0], rows, "{room} free bytes");
+        node.workers.close().unwrap();
+    }
+}
+
+#[test]
+fn a_damaged_database_keeps_the_file_of_its_dropped_spare() {
+    let (disc, rows) = restored_from_spare();
+    let of = format!("table-{:016x}-", TABLES[1].0);
+    let file = disc.names().into_iter().find(|name| name.starts_with(&of)).expect("a checkpoint");
+    let intact = disc.bytes(&file).unwrap();
+    let mut bytes = intact.clone();
+    let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap() / 2;
+    bytes[middle] ^= 0x10;
+    disc.put(&file, bytes);
+    let mut node = start(&disc).unwrap();
+    assert_eq!(all(&node)[0], "damaged");
+    node.store().drop_copy(TABLES[1]).unwrap();
+    node.perform(&Step::Maintain).unwrap();
+    node.workers.close().unwrap();
+    let disc = disc.restart(Fate::Kept);
+    disc.put(&file, intact);
+    let node = start(&disc).unwrap();
+    assert_eq!(all(&node)[0], rows);
+    node.workers.close().unwrap();
+}

@@ -78,7 +78,8 @@ impl<'a> Replacement<'a> {
             if !is_as_seen || before.is_eventual() {
                 return Err(TableError::Transforming(table.name()));
             }
-            let after = with_layout_of(&before, if is_recreated { schema } else { &before }, version)?;
+            let next = if is_recreated { schema.with_layout_history_of(&before) } else { before.clone() };
+            let after = with_layout_of(&before, &next, version)?;
             let (target, moving) = admin.target_in_place(&table, &after, attempt).await?;
             let source = Source { table, is_new: false, schema: before, progress, attempt };
             let (migration, mut copying) = (source.migration(admin), Copying::new(target, None));
