@@ -79,7 +79,7 @@ impl Node {
     /// # Errors
     /// Same as [`open_or_create`](Self::open_or_create).
     pub async fn locks(&self, table: &str) -> Result<Locks, Error> {
-        let mut table = self.open_or_create(table).on_difference(OnDifference::Apply);
+        let mut table = self.open_or_create(table).on_difference(OnDifference::Apply).keep_undeclared();
         if self.catalog().has_place_for(Storage::Disc) {
             table = table.disc(Durability::Commit);
         }

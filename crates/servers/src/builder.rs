@@ -206,10 +206,13 @@ async fn open_tables(
         (is_placed || !existing.contains(name) || is_left_behind(name)).then(|| placement.clone())
     };
     Ok(Tables {
-        inbox: placed(node, node.define(&inbox), place(&inbox)).kind(Kind::OrderedSet).await?,
-        outbox: placed(node, node.define(&outbox), place(&outbox)).await?,
-        replies: placed(node, node.define(&replies), place(&replies)).await?,
-        dead_letters: placed(node, node.define(&dead_letters), place(&dead_letters)).await?,
+        inbox: placed(node, node.define(&inbox).keep_undeclared(), place(&inbox))
+            .kind(Kind::OrderedSet)
+            .await?,
+        outbox: placed(node, node.define(&outbox).keep_undeclared(), place(&outbox)).await?,
+        replies: placed(node, node.define(&replies).keep_undeclared(), place(&replies)).await?,
+        dead_letters: placed(node, node.define(&dead_letters).keep_undeclared(), place(&dead_letters))
+            .await?,
     })
 }
 

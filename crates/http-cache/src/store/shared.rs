@@ -29,7 +29,7 @@ impl SharedStore {
         // Claims need not survive a restart of all nodes.
         let kind = if kind == StoreKind::ReplicatedDisc { StoreKind::Replicated } else { kind };
         let claims = node.open_or_create::<Claimed>(format!("{}_requests", answers.name()));
-        let claims = with_placement(claims.ttl(CLAIM_TIME), kind).await.map_err(failed)?;
+        let claims = with_placement(claims.ttl(CLAIM_TIME).keep_undeclared(), kind).await.map_err(failed)?;
         Ok(Self { answers, claims })
     }
 }

@@ -31,7 +31,8 @@ pub(crate) async fn open_table(
     kind: StoreKind,
     max_bytes: u64,
 ) -> Result<Table<Kept>, FetchError> {
-    with_placement(node.open_or_create::<Kept>(name).max_bytes(max_bytes), kind).await.map_err(failed)
+    let table = node.open_or_create::<Kept>(name).max_bytes(max_bytes).keep_undeclared();
+    with_placement(table, kind).await.map_err(failed)
 }
 
 /// Keeps the bytes of a record alive while any slice refers to them.

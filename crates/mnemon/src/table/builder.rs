@@ -144,6 +144,14 @@ impl<T> TableBuilder<T> {
         self
     }
 
+    /// Keeps the bounds and the time to live that this definition omits, instead of failing. For the tables that Mnemon
+    /// defines itself, whose users cannot change the definition.
+    #[doc(hidden)]
+    pub fn keep_undeclared(mut self) -> Self {
+        self.options.keeps_undeclared = true;
+        self
+    }
+
     /// Declares that the default of a field never changes. When the field is added to an existing table, its default is
     /// stored for the records that older programs insert. `field` is the name that serde uses.
     ///

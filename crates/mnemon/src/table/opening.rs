@@ -27,6 +27,7 @@ pub(super) struct OpenOptions {
     pub(super) explicit: BTreeSet<Setting>,
     pub(super) on_difference: OnDifference,
     pub(super) removes_undeclared: bool,
+    pub(super) keeps_undeclared: bool,
     pub(super) migrations: Vec<Migration>,
     pub(super) defaults: DeclaredDefaults,
 }

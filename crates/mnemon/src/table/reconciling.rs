@@ -158,6 +158,7 @@ impl Comparison<'_> {
         if is_undeclared {
             return match self.options.removes_undeclared {
                 true => Action::Apply,
+                false if self.options.keeps_undeclared => Action::Keep,
                 false if self.is_earlier || handling == OnDifference::Warn => Action::Keep,
                 false => Action::Refuse(
                     "the table would still delete records, so add `.remove_undeclared()` to remove the limit, or \

@@ -67,3 +67,16 @@ async fn local_servers_are_replicated_with_all_their_tables() {
     assert_eq!(table("_inbox").count().await, Ok(3));
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn servers_open_with_a_time_to_live_that_an_operator_has_set_before_the_upgrade() {
+    let data = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "released-with-ttl");
+    mnemon_testkit::unpack_fixture("tests/fixtures/160b4ca2/data".as_ref(), &data);
+    let node =
+        Node::builder().name("n1").data(data).secret(SECRET).clock(Arc::new(ManualClock::at(WRITTEN_MS)));
+    let node = node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap();
+    node.set_ttl("local_dead_letters", Some(std::time::Duration::from_hours(1))).await.unwrap();
+    Servers::<Ledger>::builder(&node, "local").copies(Placement::Local).open().await.unwrap();
+    assert_eq!(node.table::<Vec<Term>>("local_dead_letters").unwrap().schema().ttl_ms(), Some(3_600_000));
+    node.shutdown().await;
+}
