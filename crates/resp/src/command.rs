@@ -5,7 +5,7 @@
 //! runs the plans.
 
 mod acl;
-mod ambiguity;
+pub(crate) mod ambiguity;
 pub(crate) mod argument;
 mod bits;
 mod channel;

@@ -8,12 +8,17 @@ use mnemon_table::{Catalog, Table, table_of_partition};
 use mnemon_term::Term;
 
 use crate::answer::Answer;
+use crate::protocol::Reply;
 
 /// The error of an argument that finds a record only as a string.
-pub(super) const AMBIGUOUS: Answer = Answer::error(
-    "BADKEY an argument was read as a number or other JSON value and matches no record, but the string with the same \
-     text does; put it in double quotes, as in '\"12345\"', or declare the attribute's type",
-);
+pub(super) const AMBIGUOUS: Answer = Answer::error(MESSAGE);
+const MESSAGE: &str = "BADKEY an argument was read as a number or other JSON value and matches no record, but the string \
+     with the same text does; put it in double quotes, as in '\"12345\"', or declare the attribute's type";
+
+/// Whether a plan has refused an ambiguous key. It has not seen the writes of earlier commands in the same commit.
+pub(crate) fn is_refusal(answer: &Answer) -> bool {
+    matches!(answer, Answer::Reply(Reply::Error(text)) if *text == MESSAGE)
+}
 
 /// The string that `text` may stand for, given that it was parsed as `value`.
 pub(super) fn as_string(table: &Table, place: u16, text: &[u8], value: &Term) -> Option<Term> {

@@ -114,3 +114,18 @@ fn exactly_one_node_has_the_queue_of_a_database_in_the_main_group() {
         assert_eq!(nodes.iter().filter(|node| has_queue(node)).count(), 1);
     });
 }
+
+#[test]
+fn a_key_is_not_ambiguous_after_an_earlier_command_of_the_pipeline_has_written_it() {
+    on_three_nodes("pipeline-ambiguity", false, |nodes| {
+        let mut client = Client::connect(nodes[0].resp_addr().unwrap());
+        assert_eq!(client.say("T.CREATE codes ATTRS id,n PARTITIONS 4 COPIES 3 STORAGE ram"), Reply::OK);
+        for key in 0..8 {
+            client.send(&["T.WRITE", "codes", format!(r#"["{key}",0]"#).as_str()]);
+            assert!(!matches!(client.receive().0, Reply::Error(_)));
+        }
+        let of_key = |key: u8| [format!("T.WRITE codes [{key},0]"), format!("T.COUNTER codes {key} n 1")];
+        let replies = pipeline(&mut client, &Vec::from_iter((0..8).flat_map(of_key)));
+        assert!(replies.chunks(2).all(|pair| pair[1] == Reply::Int(1)), "{replies:?}");
+    });
+}

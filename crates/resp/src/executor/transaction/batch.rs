@@ -12,7 +12,7 @@ use super::Queue;
 use super::exec::answer_all;
 use super::planner::{PlannedReply, Planner};
 use crate::answer::Answer;
-use crate::command::{Run, find, pop_size};
+use crate::command::{Run, ambiguity, find, pop_size};
 use crate::executor::routing::one_group::{assign_partitions, have_stayed};
 use crate::executor::{Lookups, PendingReply, TrackedCall};
 use crate::protocol::ArgsBuf;
@@ -83,6 +83,12 @@ impl Batch<'_> {
         let database = if replica.is_database() { replica } else { catalog.database(self.caller.database) };
         let (epoch, planner) = (catalog.schema_epoch(), Planner { host, database, tracked: self.tracked });
         let Some((pieces, mut ops)) = planner.plan_without_rows(queue) else { return Ok(None) };
+        if pieces
+            .iter()
+            .any(|piece| matches!(piece, PlannedReply::Answered(answer) if ambiguity::is_refusal(answer)))
+        {
+            return Ok(None);
+        }
         let tables = match catalog
             .partitioned(self.caller.database)
             .filter(|_| replica.is_database() && self.to.is_partition())

@@ -7,8 +7,9 @@ use mnemon_table::router::Outcome;
 
 use super::batch::{Batch, Kind};
 use crate::answer::Answer;
-use crate::command::flag;
+use crate::command::{Command, Context, Plan, Run, ambiguity, flag};
 use crate::executor::Lookups;
+use crate::protocol::Args;
 use crate::routing::{Caller, RoutedTransaction, Tokens};
 
 /// The most batches that run one after another. They need no more round trips than two-phase commit, and cannot conflict.
@@ -27,6 +28,9 @@ pub(super) async fn run(caller: &Caller, batches: Vec<Batch>) -> Vec<Batch> {
     }
     let requests = batches.iter().flat_map(Batch::requests);
     let commands = Vec::from_iter(requests.map(|(command, args)| (command, args, caller.database)));
+    if commands.iter().any(|(command, args, _)| has_ambiguous_key(caller, command, args.as_args())) {
+        return batches;
+    }
     let may_write = commands.iter().any(|(command, ..)| !command.has(flag::READONLY));
     let is_get = Vec::from_iter(commands.iter().map(|(command, ..)| command.name == "get"));
     let transaction = RoutedTransaction { commands, ..RoutedTransaction::new(caller.clone(), Tokens::new()) };
@@ -48,6 +52,17 @@ fn share_local_replica(caller: &Caller, batches: &[Batch]) -> bool {
     };
     let is_alike = |batch: &Batch| matches!(&batch.kind, Kind::Commands { group: own, layout: of, .. } if own == group && of == layout);
     batches.iter().all(is_alike) && caller.host.catalog.directory().admit(to, *group).is_some()
+}
+
+/// Whether a command would be refused now, although an earlier one may write its key.
+fn has_ambiguous_key(caller: &Caller, command: &Command, args: Args<'_>) -> bool {
+    let Run::Data(plan) = command.run else { return false };
+    if !["t.read", "t.delete", "t.counter"].contains(&command.name) {
+        return false;
+    }
+    let database = caller.host.catalog.database(caller.database);
+    let context = Context { is_cross_group: true, ..Context::new(&caller.host, database) };
+    matches!(plan(&context, args), Plan::Answered(answer) if ambiguity::is_refusal(&answer))
 }
 
 /// Counts hits and misses from the replies to `GET`, because a transaction counts none.
