@@ -350,7 +350,7 @@ impl Groups {
         let commit = Commit::decode(encoded).map_err(|cause| Rejection::failed(cause.into()))?;
         let Err(stop) = self.coordinate(&commit, turn.take_locks(), id).await else {
             for (table, used) in &self.tables {
-                let adds_row = |of: &TableOp<'_>| !matches!(of.op, Op::Delete { .. } | Op::Clear);
+                let adds_row = |of: &TableOp<'_>| !matches!(of.op.unnamed(), Op::Delete { .. } | Op::Clear);
                 if commit.ops.iter().any(|of| of.table == *table && adds_row(of)) {
                     used.handle.record_write();
                 }
