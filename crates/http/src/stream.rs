@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 /// The size of one written chunk, in bytes.
@@ -51,19 +52,28 @@ impl http_body::Body for Stream {
 /// A body that `write` produces on a blocking thread.
 pub(crate) fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<u64> + Send + 'static) -> Body {
     let (send, receive) = mpsc::channel(CHUNKS);
+    let runtime = Handle::current();
     mnemon_platform::spawn_blocking(move || {
-        let mut out = Chunks { send, chunk: Vec::with_capacity(CHUNK) };
+        let mut out = Chunks { runtime, send, chunk: Vec::with_capacity(CHUNK) };
         let end = write(&mut out).and_then(|_| out.flush());
         // The send fails only if the client has disconnected.
-        drop(out.send.blocking_send(end.map(|()| None)));
+        drop(out.send(end.map(|()| None)));
     });
     Body::new(Stream::of(receive))
 }
 
 /// Buffers bytes and sends them in chunks. Blocks while the reader is slow.
 struct Chunks {
+    runtime: Handle,
     send: mpsc::Sender<BodyChunk>,
     chunk: Vec<u8>,
+}
+
+impl Chunks {
+    fn send(&self, chunk: BodyChunk) -> io::Result<()> {
+        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected");
+        mnemon_platform::block_on(&self.runtime, self.send.send(chunk)).map_err(gone)
+    }
 }
 
 impl Write for Chunks {
@@ -80,8 +90,7 @@ impl Write for Chunks {
             return Ok(());
         }
         let chunk = std::mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK));
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected");
-        self.send.blocking_send(Ok(Some(chunk.into()))).map_err(gone)
+        self.send(Ok(Some(chunk.into())))
     }
 }
 
