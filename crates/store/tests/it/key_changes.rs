@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::op::FieldExpiryStep;
+use mnemon_store::op::{FieldExpiryStep, GroupStep, StreamStep};
 use mnemon_store::{
     Change, Collection, ExpireWhen, KeyEvent, Kind, ManualClock, Op, Reporting, Sink, Store, StoreConfig,
     TableId, TableOptions, TableReplica, When,
@@ -50,6 +50,12 @@ impl Side {
     }
 }
 
+/// A read that finds no entry changes only the time at which its consumer was seen, which is not reported.
+fn is_group_read(op: &Op<'_>) -> bool {
+    let Op::ChangeStream { step, .. } = op else { return false };
+    matches!(**step, StreamStep::Group { step: GroupStep::Read { .. }, .. })
+}
+
 proptest! {
     #![proptest_config(crate::config(500))]
 
@@ -69,7 +75,7 @@ proptest! {
                 let state = || op.key().map(|key| keys.state(key));
                 let before = state();
                 let reported = keys.commit(time_ms, &op);
-                prop_assert!(!reported.is_empty() || state() == before, "{:?}", op);
+                prop_assert!(!reported.is_empty() || state() == before || is_group_read(&op), "{:?}", op);
                 prop_assert_eq!(reported, all.commit(time_ms, &op), "{:?}", op);
             }
         }

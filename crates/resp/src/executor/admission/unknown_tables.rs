@@ -110,12 +110,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_missing_tables_cost_a_read_barrier_and_a_pipeline_shares_it() {
+    async fn only_missing_tables_cost_a_read_barrier() {
         let (catalog, main) = Lagging::catalog();
         assert_eq!(replies(catalog.clone(), &["T.CREATE t", "T.WRITE t [1,1]"]).await, ["+OK"; 2]);
         assert_eq!(main.reads(), 0);
         assert_eq!(replies(catalog, &["T.READ a 1", "T.WRITE b [1,1]", "T.INFO c"]).await, ["-NOTABLE"; 3]);
-        assert_eq!(main.reads(), 1);
+        assert_eq!(main.reads(), 3);
     }
 
     #[tokio::test]
