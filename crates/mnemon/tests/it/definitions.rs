@@ -120,6 +120,7 @@ async fn a_stricter_durability_leaves_a_disc_only_table_on_disc() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn releases_and_operators_share_the_ttl_on_every_placement() {
     let cluster = TestCluster::start(2).await.unwrap();
     for placement in STRONG.into_iter().chain(EVENTUAL).chain(["local"]) {

@@ -110,6 +110,7 @@ async fn check_reads_beside_a_writer(node: &Node, table: &Table<Seat>, mirror: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn counts_folds_joins_and_read_many_see_one_state_beside_a_steady_writer() {
     let nodes = cluster("steady_writer", 2).await;
     let node = &nodes[1];
@@ -147,6 +148,7 @@ async fn read_many_of_a_local_table_sees_one_state_although_it_yields() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn size_is_not_zero_after_a_write_and_read_many_keeps_repeated_keys() {
     let nodes = cluster("own_writes", 2).await;
     for placement in ["remote", "partitioned", "eventual_partitioned"] {

@@ -21,6 +21,7 @@ fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Reply> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn pipelines_take_effect_in_order_on_every_placement() {
     on_three_nodes("pipeline-order", false, |nodes| {
         let connect = |node: usize, database: usize| {
