@@ -10,7 +10,7 @@ use super::alarms::has_alarm;
 use super::availability::WITHIN_MS;
 use crate::cluster::{Cluster, POLL};
 use crate::history::{Action, Call};
-use crate::operations::{Operation, TableOperation};
+use crate::operations::{NodeOperation, Operation, TableOperation};
 use crate::scenario::{Copies, PlannedOperation};
 use crate::timeline;
 
@@ -22,7 +22,10 @@ pub(crate) fn reports_loss_of(alarm: &Alarm, table: &str) -> bool {
 /// Checks the `keys` that a table has at the end of a run, unless an operator may have removed rows.
 pub(crate) async fn check(cluster: &Cluster, index: usize, keys: &BTreeSet<String>) {
     let (scenario, table) = (&cluster.scenario, &cluster.tables[index]);
-    let removes_rows = |planned: &PlannedOperation| matches!(&planned.operation, Operation::Table(name, TableOperation::Clear | TableOperation::Restore { .. }) if *name == table.name);
+    let removes_rows = |planned: &PlannedOperation| match &planned.operation {
+        Operation::Table(name, TableOperation::Clear | TableOperation::Restore { .. }) => *name == table.name,
+        other => *other == Operation::Nodes(NodeOperation::RestoreAll),
+    };
     // The cluster knows nothing of local tables.
     let is_recorded = !matches!(scenario.tables[index].placement.copies, Copies::Local(_));
     if !is_recorded || table.drops.get() > 0 || scenario.operations.iter().any(removes_rows) {

@@ -3,13 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_http::api::{Changes, Nodes};
+use mnemon_http::api::{Alarm, Changes, Nodes, Severity};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{Done, noted, skipped};
 use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
+use crate::invariants::alarms::has_alarm;
 use crate::machine;
 use crate::scenario::{Copies, Placement};
 use crate::timeline;
@@ -45,6 +46,15 @@ fn expect_leave(cluster: &Cluster, node: usize) -> Done {
     Ok(())
 }
 
+/// Fails if damage has cost a group its quorum. Its tables cannot move until an operator recovers it.
+async fn check_no_repair_is_due(cluster: &Cluster) -> Done {
+    let is_blocking = |alarm: &Alarm| alarm.name == "damaged_replica" && alarm.severity == Severity::Critical;
+    if cluster.has_damaged_group.get() && has_alarm(cluster, is_blocking).await {
+        return Err(Failure::new("DAMAGED", "a group awaits its recovery"));
+    }
+    Ok(())
+}
+
 pub(crate) async fn leave(cluster: &Cluster, node: usize) -> Done {
     expect_leave(cluster, node)?;
     loop {
@@ -60,6 +70,7 @@ pub(crate) async fn leave(cluster: &Cluster, node: usize) -> Done {
         match reply {
             // The request times out or is refused while replicas are still being moved.
             Err(failure) if (failure.is_unknown() || failure.code == "MOVING") && cluster.is_member(node) => {
+                check_no_repair_is_due(cluster).await?;
                 sleep(RETRY_AFTER).await;
             }
             Err(failure) if cluster.is_member(node) => return Err(failure),
@@ -99,6 +110,7 @@ pub(super) async fn leave_detached(cluster: &Cluster, node: usize, cancel_after_
     };
     while cluster.is_member(node) {
         sleep(RETRY_AFTER).await;
+        check_no_repair_is_due(cluster).await?;
         if cluster.is_ready(node) && http::get(cluster, node, "/api/v1/changes").await.is_ok_and(has_failed) {
             break;
         }
@@ -113,7 +125,13 @@ pub(super) async fn leave_detached(cluster: &Cluster, node: usize, cancel_after_
 
 /// Whether the main group keeps its quorum without one of its nodes.
 pub(crate) fn can_lose_a_node(cluster: &Cluster) -> bool {
+    // A learner gets its vote only after the voter that it replaces was removed.
+    let has_just_left = |node: usize| {
+        let ended_ms = cluster.nodes[node].leave_ended_ms.get();
+        !cluster.is_member(node) && (ended_ms..ended_ms.saturating_add(1_000)).contains(&timeline::now().ms)
+    };
     cluster.members().into_iter().filter(|node| !cluster.nodes[*node].may_leave.get()).count() >= 3
+        && !(0..cluster.nodes.len()).filter(|node| cluster.nodes[*node].may_leave.get()).any(has_just_left)
 }
 
 pub(crate) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Done {
