@@ -14,7 +14,17 @@ pub struct Known {
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[];
+pub const ALL: &[Known] =
+    &[Known { name: "damage_during_a_promotion", matches: is_damage_during_a_promotion }];
+
+/// A learner is promoted just after it has installed its snapshot.
+fn is_damage_during_a_promotion(_: &Scenario, violation: &Violation, timeline: &[String]) -> bool {
+    let Some(flip) = timeline.iter().position(|line| line.contains("a bit has flipped")) else {
+        return false;
+    };
+    violation.message.contains("too few replicas are intact")
+        && timeline[..flip].iter().rev().take(10).any(|line| line.contains("installed a snapshot"))
+}
 
 /// The name of the known failure that has ended a run, if any.
 #[must_use]

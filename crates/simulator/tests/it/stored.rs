@@ -1,9 +1,9 @@
-//! The stored scenarios of fixed bugs.
+//! The stored scenarios of fixed bugs and known failures.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use mnemon_simulator::Scenario;
+use mnemon_simulator::{Scenario, known};
 use serde::Deserialize;
 
 use crate::runner;
@@ -26,6 +26,16 @@ fn the_scenarios_of_fixed_bugs_reach_their_situations_and_pass() {
 #[ignore = "takes minutes of CPU time: `just all` runs it"]
 fn the_slow_scenarios_of_fixed_bugs_reach_their_situations_and_pass() {
     assert_all_pass("scenarios/fixed_slow");
+}
+
+#[test]
+#[ignore = "takes seconds of CPU time for each: `just all` runs it"]
+fn each_known_failure_still_occurs() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/known");
+    for failure in known::ALL {
+        let scenario = Scenario::load(&directory.join(format!("{}.json", failure.name))).unwrap();
+        assert_eq!(known::explain(&scenario, &runner().run(&scenario)), Some(failure.name));
+    }
 }
 
 #[cfg(test)]
