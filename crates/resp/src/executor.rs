@@ -322,15 +322,13 @@ mod tests {
     async fn a_write_that_meets_the_fence_of_a_local_database_goes_to_the_router() {
         let host = Arc::new(Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default()));
         let mut executor = Executor::new(&host, 0, Version::Resp2);
-        let store = host.catalog.local_store();
-        let rows = store.copy(host.catalog.database(0).id()).unwrap();
-        store.set_schema_version(&rows, 2, true);
+        let end_fence = mnemon_testkit::fence_database(&host.catalog, 0);
         let args = ArgsBuf::from_iter("SET k 1".split(' '));
         let set = crate::command::find(b"SET").unwrap();
         let Execution::Later(reply) = executor.run_unrouted(set, args.as_args()) else {
             panic!("the write was refused at once");
         };
-        store.set_schema_version(&rows, 3, false);
+        end_fence();
         assert_eq!(reply.await.to_bytes(Version::Resp2), b"+OK\r\n");
     }
 

@@ -22,6 +22,7 @@
 
 pub mod conformance;
 mod difference;
+mod fence;
 mod fixture;
 pub mod formats;
 pub mod history;
@@ -38,6 +39,7 @@ mod state;
 mod suites;
 mod triple;
 
+pub use fence::fence_database;
 pub use fixture::{pack_fixture, unpack_fixture};
 pub use history::History;
 pub use lagging::Lagging;
