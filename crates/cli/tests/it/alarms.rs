@@ -123,6 +123,7 @@ fn ctl(node: &Running, words: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_alarms_of_a_node_are_read_while_it_is_down_and_after_all_have_been_restarted() {
     // The nodes that join get a threshold of one process, so they always raise `many_processes`.
     let mut cluster = Cluster::found("alarms-copied", &[]);

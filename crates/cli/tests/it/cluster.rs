@@ -324,6 +324,7 @@ fn another_secret_is_rejected_until_it_is_accepted_and_different_users_raise_an_
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_leaves_gracefully_and_a_lost_node_is_forgotten() {
     let mut cluster = Cluster::found("left_nodes", &[]);
     cluster.join();
@@ -369,6 +370,7 @@ fn a_node_leaves_gracefully_and_a_lost_node_is_forgotten() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn clients_of_all_nodes_share_databases_and_messages() {
     let mut cluster = Cluster::found("shared_databases", &[]);
     cluster.join();

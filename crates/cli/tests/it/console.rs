@@ -311,6 +311,7 @@ fn three_nodes(name: &str, commands: &[&str]) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_audit_of_a_node_is_read_on_the_others_while_it_is_down() {
     let mut cluster = three_nodes("console-audit", &[]);
     let entries = |node: &Running| list(node, "audit", "entries");

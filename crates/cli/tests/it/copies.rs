@@ -126,6 +126,7 @@ fn a_table_with_two_copies_survives_the_loss_of_either() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn tables_move_between_nodes_while_in_use() {
     let mut cluster = Cluster::found("moved_copies", &[]);
     cluster.join();
@@ -286,6 +287,7 @@ fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
 /// Each node sees the changes that other nodes have just committed, even while replicas are still being added
 /// and removed.
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn consecutive_replica_changes_work_through_different_nodes() {
     let mut cluster = Cluster::found("copies_in_turn", &[]);
     cluster.join();

@@ -115,6 +115,7 @@ fn the_only_replica_serves_its_intact_tables_and_the_damaged_one_can_be_replaced
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_damaged_replica_of_the_main_group_is_copied_again_and_the_node_keeps_its_other_tables() {
     let mut cluster = cluster("damaged_main_replica", 3);
     create(&cluster, "orders", "all");

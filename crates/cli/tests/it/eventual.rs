@@ -48,6 +48,7 @@ fn write_on_both_sides_of_a_split(cluster: &Cluster, clients: &mut [Connection])
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn every_node_writes_a_database_through_splits_and_restarts() {
     let mut cluster = Cluster::found("eventual", &["--lab"]);
     cluster.flags = vec!["--lab".to_owned()];

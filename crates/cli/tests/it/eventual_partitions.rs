@@ -86,6 +86,7 @@ fn no_count_is_lost_or_doubled_while_single_copies_move_with_a_join_and_a_leave(
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn two_copies_outlive_a_restart_of_one_node_after_another() {
     let mut cluster = three("eventual-restarts", &[]);
     create(&cluster, "2");

@@ -117,6 +117,7 @@ fn cached_responses_are_shared_between_nodes() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn responses_are_cached_in_the_selected_store() {
     let (address, hits) = origin();
     let place = place("fetch-stores");
@@ -222,6 +223,7 @@ fn a_node_forwards_the_content_encoding_of_an_undecoded_body() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn another_node_takes_over_a_fetch_from_a_killed_node() {
     let (address, hits) = origin();
     let flags = ["--fetch-private-host", "127.0.0.1"];

@@ -107,6 +107,7 @@ fn exists(client: &mut Connection, key: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_full_disc_rejects_only_writes_until_space_is_freed() {
     let mounted = match Mounted::make("full") {
         Ok(mounted) => mounted,

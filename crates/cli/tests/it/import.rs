@@ -101,6 +101,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn spreadsheet_exports_are_imported_correctly() {
     let data = place("ctl-import-files");
     let node = start(&data);
@@ -125,6 +126,7 @@ fn spreadsheet_exports_are_imported_correctly() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn ambiguous_input_is_an_error_naming_the_line_value_and_option() {
     let data = place("ctl-import-errors");
     let node = start(&data);

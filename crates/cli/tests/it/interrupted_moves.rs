@@ -100,6 +100,7 @@ fn a_cut_while_a_copy_is_added_keeps_the_rows() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards() {
     let cluster = cluster("cut_mover", 3);
     create(&cluster, "other", &["COPIES", "n1,n2,n3"]);
@@ -124,6 +125,7 @@ fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_local_table_accepts_writes_again_after_a_cut_while_it_was_being_replicated() {
     let cluster = cluster("cut_local_mover", 3);
     create(&cluster, "orders", &[]);
@@ -204,6 +206,7 @@ fn a_returning_node_keeps_partitions_that_were_recreated_while_it_was_down() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_database_that_returns_to_its_old_group_has_its_latest_values() {
     let mut cluster = cluster("database_moved_back", 3);
     create(&cluster, "other", &["COPIES", "n1,n2,n3"]);

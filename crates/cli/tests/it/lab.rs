@@ -6,6 +6,7 @@ use crate::data::place;
 use crate::process::{binary, finished};
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_lab_cuts_kills_and_heals() {
     let script = place("lab").with_extension("txt");
     let commands = "fill 1 500\nkill 2\nfill 3 100\nstart 2\nsettle\ncut 1 | 2,3\nfill 2 100\nfreeze 2\nthaw 2\nstat\nheal\nsettle\nwatch 1\n\

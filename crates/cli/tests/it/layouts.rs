@@ -204,6 +204,7 @@ fn lost_tables_and_databases_are_restored_with_their_latest_schema() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     let mut cluster = three_nodes("lost_partitions");
     let mut client = cluster.client(0);

@@ -116,6 +116,7 @@ fn import<'a>(file: &'a Path, words: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn mnesia_tables_are_imported_completely() {
     let data = place("mnesia-fixture");
     let file = fixture("tables.backup");
@@ -288,6 +289,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_fresh_backup_is_imported_completely() {
     let data = place("mnesia-made");
     let node = start(&data);

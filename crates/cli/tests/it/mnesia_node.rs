@@ -183,6 +183,7 @@ fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() {
     let Some(erlang) = Erlang::start("mnesia-node-refused") else { return };
     let ours = start(&erlang.place.join("data"));

@@ -32,6 +32,7 @@ fn count(client: &mut Connection, counts: &mut BTreeMap<(bool, u64), i64>, rando
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn commands_on_one_key_keep_their_order_in_a_pipeline_while_partitions_move() {
     let seed = Seed::of("commands_on_one_key_keep_their_order");
     let (mut random, mut counts) = (seed.random(0), BTreeMap::new());

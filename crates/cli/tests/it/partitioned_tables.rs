@@ -126,6 +126,7 @@ fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn partitioned_records_expire_and_survive_a_full_restart() {
     let mut cluster = three("divided_table_on_disc");
     let mut client = cluster.client(2);

@@ -120,6 +120,7 @@ fn kill_while_partitioning(cluster: &mut Cluster, name: &str) {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn another_node_finishes_partitioning_when_its_node_is_killed() {
     let mut cluster = Cluster::found("partitioning_killed", &[]);
     cluster.join();

@@ -263,6 +263,7 @@ pub(crate) fn ctl(cluster: &Cluster, at: usize, words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn backups_and_exports_of_any_node_have_all_partitions() {
     let mut cluster = Cluster::found("divided_backup", &[]);
     cluster.join();

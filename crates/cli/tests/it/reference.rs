@@ -29,6 +29,7 @@ fn commands(page: &str) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_manual_page_has_the_flags_of_each_command() {
     let page = printed(&["man"]).replace("\\-", "-").replace("\\ ", " ");
     assert!(page.contains("\n.TH MNEMON 1 ") && page.contains("\n.SH \"EXIT STATUS\"\n"), "{page}");

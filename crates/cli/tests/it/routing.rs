@@ -62,6 +62,7 @@ fn watch_and_the_key_queries_of_a_script_wait_for_a_read_barrier() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_write_that_needs_an_unavailable_partition_is_refused_as_a_whole() {
     let mut cluster = Cluster::found("split_writes", &["--quorum-wait", "2"]);
     cluster.flags = vec!["--quorum-wait".to_owned(), "2".to_owned()];

@@ -11,6 +11,7 @@ use crate::origin::Origin;
 const CALLERS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn an_origin_is_asked_once_for_the_callers_of_all_nodes() {
     let place = mnemon_testkit::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "shared-answers");
     let mut nodes: Vec<Node> = Vec::new();

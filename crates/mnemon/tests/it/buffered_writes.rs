@@ -84,6 +84,7 @@ async fn outcome(node: &Node, table: &Table<Account>, steps: &[Step]) -> (Vec<St
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn random_transactions_behave_as_on_a_local_table() {
     let seed = Seed::of("random_transactions_behave_as_on_a_local_table");
     let nodes =

@@ -252,6 +252,7 @@ async fn a_backup_brings_back_a_table_on_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_write_or_a_pipeline_of_reads_without_a_quorum_fails_after_the_quorum_wait() {
     let mut nodes = cluster_with("quorum_wait", 2, |node| {
         node.quorum_wait(Duration::from_secs(2)).resp(([127, 0, 0, 1], 0).into()).password("operator")

@@ -196,6 +196,7 @@ async fn read_pages(find: Find<Row>) -> Vec<u32> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn searches_of_a_local_table_agree_with_rust() {
     let (seed, node) = (Seed::of("searches_of_a_local_table_agree_with_rust"), crate::node().await);
     let mut model = Model::fill(indexed(&node).await.unwrap(), &seed).await;
@@ -261,6 +262,7 @@ async fn check_transaction(node: &Node, mut model: Model) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_unique_index_refuses_exactly_the_equal_values() {
     let (seed, node) = (Seed::of("a_unique_index_refuses_exactly_the_equal_values"), crate::node().await);
     let mut random = seed.random(0);

@@ -19,6 +19,7 @@ async fn open(node: &Node) -> (Table<Account>, Table<Account>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn transactions_span_tables_and_partitions() {
     let nodes = cluster("cross_group_transactions", 3).await;
     for node in &nodes {

@@ -134,6 +134,7 @@ async fn an_export_of_a_partitioned_table_shows_the_instant_at_which_it_was_open
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn an_export_without_a_quorum_fails_instead_of_writing_old_rows() {
     let nodes =
         cluster_with("export_without_quorum", 2, |node| node.quorum_wait(Duration::from_secs(2))).await;

@@ -114,6 +114,7 @@ async fn a_composite_index_returns_a_range_in_its_order_also_across_partitions()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn values_stay_unique_through_all_nodes_while_the_table_moves() {
     const SEATS: i64 = 6_000;
     let mut cluster = TestCluster::start(3).await.unwrap();
@@ -154,6 +155,7 @@ async fn values_stay_unique_through_all_nodes_while_the_table_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn values_are_unique_across_partitions() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     let mut tables = Vec::new();

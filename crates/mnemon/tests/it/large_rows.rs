@@ -70,6 +70,7 @@ async fn read_rows(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn large_rows_of_a_database_are_moved_copied_to_new_replicas_and_restored() {
     let mut nodes = cluster_with("large_database_rows", 1, |builder| {
         with_small_messages(builder).default_copies(Placement::Local)

@@ -126,6 +126,7 @@ async fn the_clock_of_a_test_cluster_expires_records_on_every_placement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_node_does_not_leave_just_after_another_voter_was_lost() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     cluster.cut(&[2]);

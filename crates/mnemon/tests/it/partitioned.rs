@@ -279,6 +279,7 @@ async fn every_node_hears_the_changes_of_all_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_partitioned_table_is_merged_while_in_use() {
     let nodes = cluster("united", 3).await;
     let table = visits(&nodes[0], Kind::OrderedSet).await;

@@ -253,6 +253,7 @@ async fn a_subscription_outlives_the_local_replica_and_ends_with_its_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     let nodes = cluster("managed_without_copy", 3).await;
     let (node, catalog) = (&nodes[2], nodes[2].backups().catalog());

@@ -59,6 +59,7 @@ impl Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn commands_work_from_a_node_without_a_replica() {
     let nodes = cluster_with("remote_commands", 3, |node| {
         node.resp(([127, 0, 0, 1], 0).into())

@@ -18,6 +18,7 @@ async fn node() -> Node {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn all_of_these_hold_for_replicated_tables() {
     mnemon_testkit::run_again_late(&["transactions::"], &[]);
 }

@@ -20,6 +20,7 @@ async fn open(node: &Node, name: &str) -> Table<Account> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn transactions_work_from_a_node_without_a_replica() {
     let nodes = cluster("remote_transactions", 3).await;
     let (near, far) = (&nodes[0], &nodes[2]);

@@ -91,6 +91,7 @@ async fn check(node: &Node, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: `just slow` and CI run it"]
 async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash() {
     let data = place("disc-only");
     let node = start(&data).await;

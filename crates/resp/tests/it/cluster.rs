@@ -78,6 +78,7 @@ fn a_transaction_that_queries_another_group_applies_nothing() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_missing_or_loading_table_is_not_refused_as_a_local_one() {
     on_three_nodes("unknown-placement-cluster", false, |nodes| {
         let check = |reply: Reply, code: &str| {

@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::cluster::{exec, on_three_nodes};
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn transactions_span_partitions_and_groups() {
     on_three_nodes("cross-group", false, |nodes| {
         let connect = |node: usize| Client::connect(nodes[node % 3].resp_addr().unwrap());

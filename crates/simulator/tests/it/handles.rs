@@ -6,6 +6,7 @@ use mnemon_simulator::{Fault, Scenario, Workload};
 use crate::runner;
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn calls_on_remote_handles_are_consistent_and_repeatable_across_a_kill() {
     let table = |name: &str, partitions| TableSpec {
         name: name.to_owned(),

@@ -15,6 +15,7 @@ fn a_returning_copy_keeps_its_rows_and_catches_up_from_the_log() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_outdated_copy_takes_over_only_after_forget() {
     assert_passes(&cluster(3), Mode::OutdatedCopy);
 }
@@ -30,6 +31,7 @@ fn a_loading_node_does_not_block_two_copies() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn refused_connections_empty_no_partition() {
     assert_passes(&cluster(5), Mode::RefusedConnections);
 }
@@ -55,6 +57,7 @@ fn a_founder_that_learns_of_its_earlier_cluster_stops_and_stays_stopped() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_empty_node_with_expect_founds_no_second_cluster() {
     let mut scenario = cluster(3);
     scenario.settings.start_together = true;
@@ -62,11 +65,13 @@ fn an_empty_node_with_expect_founds_no_second_cluster() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_group_has_moved_only_when_a_quorum_of_its_new_nodes_has_the_rows() {
     assert_passes(&cluster(5), Mode::MoveToPair);
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_is_not_ready_without_rows_that_another_member_can_reach() {
     assert_passes(&cluster(3), Mode::HiddenSource);
 }
@@ -95,6 +100,7 @@ fn pipelines_and_commands_in_one_group_take_one_message_and_one_commit() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn requests_take_no_more_round_trips_and_syncs_than_they_need() {
     let mut scenario = Scenario { tables: Vec::new(), ..cluster(3) };
     (scenario.settings.tick_ms, scenario.settings.max_latency_ms) = (1, 10);

@@ -57,11 +57,13 @@ fn a_cancellation_reports_the_final_outcome_of_an_interrupted_job() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_detached_leave_can_be_cancelled_and_resumes_after_a_crash() {
     assert_passes(&Scenario { nodes: 4, ..Scenario::for_conformance() }, Mode::ResumedLeaves);
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_table_returns_to_its_old_node_if_its_new_one_is_removed_during_the_move() {
     assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::LostTableTarget);
 }
@@ -97,6 +99,7 @@ fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_with_a_hung_disk_is_unready_failed_over_and_can_be_stopped() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::HungDisks);
 }
@@ -107,6 +110,7 @@ fn requests_on_a_hung_disk_time_out_and_refused_ones_are_never_applied() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_stopping_node_leaves_no_rows_of_other_tables_locked() {
     // The stop must fall between a preparation and its decision.
     for seed in 1..=3 {
@@ -117,6 +121,7 @@ fn a_stopping_node_leaves_no_rows_of_other_tables_locked() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_last_copy_of_a_ram_table_stops_only_after_another_has_its_rows() {
     assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::StoppingLastCopy);
 }
@@ -194,6 +199,7 @@ fn stall_switch(copies: Copies, change: TableOperation, message: &str) -> usize 
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_stalled_target_delays_writes_only_until_the_fence_is_lifted() {
     for source in [Copies::Named(vec![0]), Copies::All, Copies::Local(0)] {
         let change = TableOperation::Partition { partitions: 3, copies: 2 };

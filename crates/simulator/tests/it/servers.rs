@@ -28,6 +28,7 @@ fn the_check_fails_without_deduplication() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn calls_avoid_a_node_whose_disk_hangs() {
     let workloads = Scenario::for_servers(1).workloads;
     assert_passes(&Scenario { nodes: 3, workloads, ..Scenario::for_conformance() }, Mode::HungOwner);

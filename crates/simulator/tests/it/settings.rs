@@ -27,6 +27,7 @@ fn scenario(tables: Vec<TableSpec>, settings: &[Setting]) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn all_replicas_follow_changed_settings_including_those_of_a_new_node() {
     let tables = vec![
         table("t1", Storage::Disc, Some(6), false),

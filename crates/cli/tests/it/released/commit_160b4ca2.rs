@@ -66,6 +66,7 @@ fn the_fixture_has_patches_and_retired_groups() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_directories_open_with_every_row_and_keep_their_settings() {
     let nodes = start_cluster(COMMIT, &[]);
     let mut clients = connect_all(&nodes);
@@ -95,6 +96,7 @@ fn the_directories_open_with_every_row_and_keep_their_settings() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_setting_chooses_the_default_placement_of_the_upgraded_cluster() {
     let nodes = start_cluster(COMMIT, &["--default-copies", "all"]);
     let mut clients = connect_all(&nodes);

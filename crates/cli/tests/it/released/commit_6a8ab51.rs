@@ -50,6 +50,7 @@ const TABLES: [(&str, Stored, &str); 35] = [
 ];
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_directories_of_a_cluster_of_commit_6a8ab51_open_with_every_row() {
     let nodes = start_cluster(COMMIT, &[]);
     let mut clients = connect_all(&nodes);
@@ -61,6 +62,7 @@ fn the_directories_of_a_cluster_of_commit_6a8ab51_open_with_every_row() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn the_backups_of_a_cluster_of_commit_6a8ab51_restore_every_row() {
     for name in NODES {
         let (data, file) = (place(&format!("released-backup-{name}")), format!("{name}.backup"));

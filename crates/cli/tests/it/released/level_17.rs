@@ -65,6 +65,7 @@ fn a_quorum_raises_the_level_to_18_and_the_move_ends_when_the_last_node_returns(
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_node_without_a_quorum_serves_its_tables_only_after_a_recovery() {
     let node = [Running::start(&mut unpacked(&place("released-level-17-alone"), "n2"))];
     wait_until(|| level(&node[0]) == Some(17));

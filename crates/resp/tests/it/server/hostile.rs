@@ -290,6 +290,7 @@ const IDLE: usize = 10_000;
 const OTHER_END: &str = "MNEMON_TEST_OTHER_END";
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn ten_thousand_idle_connections_are_held() {
     // The client ends are in a separate process, so that each process needs one file descriptor per
     // connection.

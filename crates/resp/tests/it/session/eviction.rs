@@ -205,6 +205,7 @@ fn the_first_expiring_keys_of_a_database_never_count_as_unevictable() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn a_running_check_does_not_restore_a_removed_memory_limit() {
     let node = Node::new();
     race(&node, &["CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0", "SET k v"], || {
