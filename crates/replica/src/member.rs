@@ -238,14 +238,16 @@ impl Member {
         if !self.is_leader() || self.voters.is_joint() {
             return Vec::new();
         }
-        let (prs, committed) = (self.node.raft.prs(), self.node.raft.raft_log.committed);
-        let has_caught_up = |number: &MemberId| {
-            let progress = prs.get(number.0);
-            progress.is_some_and(|of| {
-                of.recent_active && of.matched + MAX_PROMOTION_LAG >= committed && of.matched > 0
-            })
-        };
-        self.voters.learners.iter().copied().filter(has_caught_up).collect()
+        let is_active =
+            |number: MemberId| self.node.raft.prs().get(number.0).is_some_and(|of| of.recent_active);
+        let learners = self.voters.learners.iter().copied();
+        learners.filter(|number| is_active(*number) && self.has_caught_up(*number)).collect()
+    }
+
+    /// On the leader, whether a member has acknowledged nearly all committed entries.
+    pub(crate) fn has_caught_up(&self, number: MemberId) -> bool {
+        let matched = self.node.raft.prs().get(number.0).map_or(0, |progress| progress.matched);
+        matched > 0 && matched + MAX_PROMOTION_LAG >= self.committed()
     }
 
     /// Keeps a learner from being promoted until it replies again.

@@ -16,6 +16,7 @@ mod quiescence;
 mod reads;
 mod receipts;
 mod resending;
+mod succession;
 mod two_voters;
 
 use std::collections::BTreeMap;

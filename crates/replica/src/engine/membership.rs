@@ -55,9 +55,35 @@ impl Engine {
             {
                 return Ok(());
             }
+            // The caller repeats the removal until it is applied.
+            MemberChange::Remove(number) if let Some(successor) = self.successor_of(number) => {
+                MemberChange::Promote(successor)
+            }
             other => other,
         };
         Ok(self.member.propose_change(&change)?)
+    }
+
+    /// The learner that takes the vote of a running member of the main group. Promoting it before the removal means
+    /// that the group tolerates as many failures throughout. A member that is down is removed first instead, because
+    /// the promotion would enlarge the quorum.
+    fn successor_of(&self, leaver: MemberId) -> Option<MemberId> {
+        let patience = Duration::from_millis(self.context.timing.election_ms());
+        let is_running = |number: MemberId| {
+            number == self.base.own
+                || !self.is_silent(number, patience) && self.context.links.unreachable_ms(number).is_none()
+        };
+        let votes = self.member.voters().voters.contains(&leaver);
+        if self.machine.group != GroupId::MAIN || !votes || !is_running(leaver) {
+            return None;
+        }
+        // `next_voters` would not do: it is briefly empty after each quorum check.
+        let mut staying = self.candidates(|number| is_running(number) && self.member.has_caught_up(number));
+        staying.retain(|member| member.number != leaver);
+        match next_change(&staying, self.base.own)? {
+            MemberChange::Promote(successor) => Some(successor),
+            _ => None,
+        }
     }
 
     /// The next unused ID. In the main group, no two members have the same tag in the timestamps of eventual writes.
@@ -149,14 +175,17 @@ impl Engine {
             return None;
         }
         let caught_up = self.member.next_voters();
+        next_change(&self.candidates(|number| caught_up.contains(&number)), self.base.own)
+    }
+
+    fn candidates(&self, has_caught_up: impl Fn(MemberId) -> bool) -> Vec<Candidate<'_>> {
         let candidate = |number: &MemberId| Candidate {
             number: *number,
             zone: self.machine.zones.get(number).map_or("", String::as_str),
             votes: self.member.voters().voters.contains(number),
-            has_caught_up: caught_up.contains(number),
+            has_caught_up: has_caught_up(*number),
             is_silent: self.is_silent(*number, AWAY_AFTER),
         };
-        let members: Vec<Candidate<'_>> = self.machine.members.keys().map(candidate).collect();
-        next_change(&members, self.base.own)
+        self.machine.members.keys().map(candidate).collect()
     }
 }

@@ -26,6 +26,17 @@ impl Storm {
     /// Ticks the given members `ticks` times, delivering frames only between the pairs in `reach`. Other
     /// frames stay queued.
     pub(super) fn pass(&mut self, ticks: usize, ticking: &[usize], reach: &[(usize, usize)]) {
+        for _ in 0..ticks {
+            self.clock.advance(super::TICK_MS);
+            for at in ticking {
+                self.nodes[*at].running.as_mut().unwrap().tick();
+            }
+            self.settle(reach);
+        }
+    }
+
+    /// Delivers frames between the pairs in `reach` until there are no more. No time passes.
+    pub(super) fn settle(&mut self, reach: &[(usize, usize)]) {
         let numbers: Vec<MemberId> = self.nodes.iter().map(|node| node.number).collect();
         let reaches = |from: MemberId, to: MemberId| {
             let joins = |(one, other): &(usize, usize)| {
@@ -33,20 +44,14 @@ impl Storm {
             };
             reach.iter().any(joins)
         };
-        for _ in 0..ticks {
-            self.clock.advance(super::TICK_MS);
-            for at in ticking {
-                self.nodes[*at].running.as_mut().unwrap().tick();
-            }
-            // An answer may wait for a sync, which comes with the next round.
-            let mut quiet_rounds = 0;
-            while quiet_rounds < 3 {
-                self.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(super::Running::sync);
-                self.work();
-                let next = self.frames.lock().iter().position(|(from, to, _)| reaches(*from, *to));
-                quiet_rounds = if next.is_some() { 0 } else { quiet_rounds + 1 };
-                next.into_iter().for_each(|place| self.deliver(place));
-            }
+        // An answer may wait for a sync, which comes with the next round.
+        let mut quiet_rounds = 0;
+        while quiet_rounds < 3 {
+            self.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(super::Running::sync);
+            self.work();
+            let next = self.frames.lock().iter().position(|(from, to, _)| reaches(*from, *to));
+            quiet_rounds = if next.is_some() { 0 } else { quiet_rounds + 1 };
+            next.into_iter().for_each(|place| self.deliver(place));
         }
     }
 

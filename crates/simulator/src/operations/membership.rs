@@ -125,13 +125,7 @@ pub(super) async fn leave_detached(cluster: &Cluster, node: usize, cancel_after_
 
 /// Whether the main group keeps its quorum without one of its nodes.
 pub(crate) fn can_lose_a_node(cluster: &Cluster) -> bool {
-    // A learner gets its vote only after the voter that it replaces was removed.
-    let has_just_left = |node: usize| {
-        let ended_ms = cluster.nodes[node].leave_ended_ms.get();
-        !cluster.is_member(node) && (ended_ms..ended_ms.saturating_add(1_000)).contains(&timeline::now().ms)
-    };
     cluster.members().into_iter().filter(|node| !cluster.nodes[*node].may_leave.get()).count() >= 3
-        && !(0..cluster.nodes.len()).filter(|node| cluster.nodes[*node].may_leave.get()).any(has_just_left)
 }
 
 pub(crate) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Done {
