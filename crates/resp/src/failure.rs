@@ -23,7 +23,7 @@ pub enum Failure {
     DiscFull,
     /// The command may have been applied in whole or in part, or may still be.
     Unknown,
-    /// Nothing was applied, because the command needs several groups. Sent only in reply to a tracked call.
+    /// Nothing was applied, because the command needs several groups. Sent only if the caller may repeat it across groups.
     CrossGroup,
     /// Nothing was applied, because the node lacks the script with this digest.
     NoScript,
@@ -66,6 +66,9 @@ pub(crate) fn unavailability(
 ) -> Option<TableError> {
     if matches!(answer, Answer::Failed(Failure::OutOfMemory, _)) {
         return Some(TableError::OutOfMemory(Shortage::default()));
+    }
+    if command.family == Family::Table && is_cross_group(answer) {
+        return Some(TableError::CrossGroup(String::from_utf8_lossy(arg(args, 1)).into_owned()));
     }
     let Answer::Failed(Failure::Rejected(rejected), text) = answer else { return None };
     let table = match command.family {

@@ -58,11 +58,20 @@ pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8
     if table.is_database() {
         return Ok(Cow::Borrowed(text));
     }
-    let key = row_key(table, text).map_err(|error| error_reply::from_table_error(&error))?;
-    Ok(Cow::Owned(table.key_bytes(&key)))
+    Ok(Cow::Owned(key(table, text)?.1))
 }
 
-/// Like [`key_bytes`], for a command that is about to use the key. Also refuses an ambiguous key.
+/// Parses and encodes the key of a table that is not a database.
+///
+/// # Errors
+/// Returns the error reply for the client.
+pub(super) fn key(table: &Table, text: &[u8]) -> Result<(Term, Vec<u8>), Answer> {
+    let key = row_key(table, text).map_err(|error| error_reply::from_table_error(&error))?;
+    let stored = table.key_bytes(&key);
+    Ok((key, stored))
+}
+
+/// Like [`key_bytes`], for a command that is about to change the record. Also refuses an ambiguous key.
 ///
 /// # Errors
 /// Returns the error reply for the client.
@@ -78,7 +87,7 @@ pub(super) fn checked_key_bytes<'a>(
     }
 }
 
-/// Parses and encodes the key of a table that is not a database, and refuses it if it is ambiguous.
+/// Like [`key`], but refuses an ambiguous key.
 ///
 /// # Errors
 /// Returns the error reply for the client.
@@ -87,8 +96,7 @@ pub(super) fn checked_key(
     table: &Table,
     text: &[u8],
 ) -> Result<(Term, Vec<u8>), Answer> {
-    let key = row_key(table, text).map_err(|error| error_reply::from_table_error(&error))?;
-    let stored = table.key_bytes(&key);
+    let (key, stored) = key(table, text)?;
     ambiguity::check_key(context.catalog, table, text, (&key, &stored))?;
     Ok((key, stored))
 }

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, TableOp, When};
+use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, Row, TableOp, When};
 use mnemon_table::{Table, TableError};
 use mnemon_term::Term;
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
-use crate::command::plan::{Context, Plan, Target};
-use crate::command::record;
+use crate::command::plan::{Context, Outcomes, Plan, Target};
+use crate::command::{ambiguity, record};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
@@ -31,28 +31,51 @@ fn several<'a>(
 
 /// `T.READ table key [key ...]`: the records under the keys.
 pub(super) fn read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    planned(record::table(context, arg(args, 1)).and_then(|table| {
-        let key = |text: &'a [u8]| Ok(Op::Get { key: record::checked_key_bytes(context, &table, text)? });
-        if args.len() == 3 {
-            let op = key(arg(args, 2))?;
-            return Ok(Plan::One(Target::Table(table), op, |table, _, outcome| match outcome {
-                Ok(outcome) => records(table, std::iter::once(outcome)),
-                Err(error) => error_reply::from_op_error(&table.name(), error),
-            }));
-        }
-        let ops: Vec<Op<'a>> = args.skip(2).iter().map(key).collect::<Result<_, Answer>>()?;
-        Ok(several(table, ops.into_iter(), |table, _, outcomes| {
-            records(table, outcomes.filter_map(Result::ok))
-        }))
-    }))
+    planned(plan_read(context, args))
 }
 
-fn records(table: &Table, outcomes: impl Iterator<Item = Outcome>) -> Answer {
+/// Reads each key, and then the strings that the keys [may stand for](ambiguity).
+fn plan_read<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, Answer> {
+    let (table, mut of_strings) = (record::table(context, arg(args, 1))?, Vec::new());
+    let mut get = |text: &'a [u8]| -> Result<Op<'a>, Answer> {
+        if table.is_database() {
+            return Ok(Op::Get { key: text.into() });
+        }
+        let (key, stored) = record::key(&table, text)?;
+        of_strings.extend(ambiguity::read_of_string(context, &table, text, (&key, &stored))?);
+        Ok(Op::Get { key: stored.into() })
+    };
+    let first = get(arg(args, 2))?;
+    let others: Vec<Op<'a>> = args.skip(3).iter().map(get).collect::<Result<_, _>>()?;
+    if others.is_empty() && of_strings.is_empty() {
+        return Ok(Plan::One(Target::Table(table), first, |table, _, outcome| match outcome {
+            Ok(outcome) => records(table, row_of(outcome)),
+            Err(error) => error_reply::from_op_error(&table.name(), error),
+        }));
+    }
+    let ops = std::iter::once(first).chain(others).map(|op| TableOp { table: table.id(), op });
+    let ops = ops.chain(of_strings).collect();
+    Ok(Plan::Many(Target::Table(table), ops, finish_read))
+}
+
+fn finish_read(table: &Table, args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
+    let (keys, mut rows) = (args.skip(2), outcomes.map(|outcome| row_of(outcome.ok()?)));
+    let found = Vec::from_iter(rows.by_ref().take(keys.len()));
+    let strings = Vec::from_iter(rows.flatten());
+    if keys.iter().zip(&found).any(|(text, row)| row.is_none() && ambiguity::hides(table, text, &strings)) {
+        return ambiguity::AMBIGUOUS;
+    }
+    records(table, found.into_iter().flatten())
+}
+
+fn row_of(outcome: Outcome) -> Option<Row> {
+    if let Outcome::Row(row) = outcome { row } else { None }
+}
+
+fn records(table: &Table, rows: impl IntoIterator<Item = Row>) -> Answer {
     let mut found = Vec::new();
-    for outcome in outcomes {
-        if let Outcome::Row(Some(row)) = outcome
-            && let Err(error) = record::replies(table, &row, &mut found)
-        {
+    for row in rows {
+        if let Err(error) = record::replies(table, &row, &mut found) {
             return error_reply::from_table_error(&error);
         }
     }

@@ -14,7 +14,7 @@ use super::{Execution, Executor, PendingReply, Started};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, flag, info};
-use crate::failure::Failure;
+use crate::failure::{Failure, is_cross_group};
 use crate::protocol::Args;
 use crate::routing::{self, Caller, Routed, Slots};
 
@@ -159,6 +159,7 @@ impl Executor {
                 None
             }
             Execution::Done(answer) if is_rejected_by_move(&answer) => None,
+            Execution::Done(answer) if on.command.family == Family::Table && is_cross_group(&answer) => None,
             Execution::Later(answering) => Some(retry_if_moved(answering, self.routed(on.command, on.args))),
             other => Some(other),
         }

@@ -44,10 +44,16 @@ impl CommandCall {
         }
     }
 
-    /// Whether a reply means that the call's scripts need other partitions, so that this node must run them as a
+    /// Whether a reply means that the call's commands need other partitions, so that this node must run them as a
     /// transaction across groups.
     pub(super) fn needs_coordinator(&self, answer: &Answer) -> bool {
-        is_cross_group(answer) && self.to.is_partition() && !self.caller.speaks_cluster && self.has_steps()
+        let has_scripts = || !self.caller.speaks_cluster && self.has_steps();
+        is_cross_group(answer) && self.to.is_partition() && (has_scripts() || self.reads_records())
+    }
+
+    /// `T.READ` may also need the partition of a key's [other form](crate::command::ambiguity).
+    pub(super) fn reads_records(&self) -> bool {
+        self.commands.iter().any(|args| args.as_args().name().eq_ignore_ascii_case(b"t.read"))
     }
 
     fn has_steps(&self) -> bool {

@@ -49,9 +49,10 @@ impl Host {
             let (mut message, mut scratch) = (Vec::new(), Vec::new());
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
                 let (start, version) = (message.len(), call.caller.version);
-                // Only a tracked call may be repeated across groups.
+                // Only these calls may be repeated across groups.
+                let may_repeat = || call.request.is_some() || call.to.is_partition() && call.reads_records();
                 let answer = match answer {
-                    Some(Answer::Failed(Failure::CrossGroup, text)) if call.request.is_none() => {
+                    Some(Answer::Failed(Failure::CrossGroup, text)) if !may_repeat() => {
                         Some(Answer::failure(text.into()))
                     }
                     other => other,

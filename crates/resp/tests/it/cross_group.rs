@@ -188,3 +188,34 @@ fn a_slow_script_commits_beside_writers_on_other_nodes(client: &mut Client, writ
     });
     assert_eq!(client.say("MGET a b"), Reply::Array(vec![a, b]));
 }
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn a_read_that_misses_a_string_key_is_refused_on_every_placement() {
+    on_three_nodes("ambiguous-keys", false, |nodes| {
+        let connect = |node: usize| Client::connect(nodes[node % 3].resp_addr().unwrap());
+        let is_refusal = |reply: &Reply| matches!(reply, Reply::Error(text) if text.starts_with("BADKEY "));
+        let placements = ["COPIES all", "COPIES n1", "PARTITIONS 6 COPIES 3", "PARTITIONS 6 COPIES 1"];
+        for (table, placement) in ["a", "b", "c", "d"].into_iter().zip(placements) {
+            assert_eq!(
+                connect(0).say(&format!("T.CREATE {table} ATTRS id,n {placement} STORAGE ram")),
+                Reply::OK
+            );
+            let (write, read) =
+                (|key| format!(r#"T.WRITE {table} ["{key}",0]"#), |key| format!("T.READ {table} {key}"));
+            for key in 0..12 {
+                let (mut writer, mut reader) = (connect(key / 3), connect(key));
+                assert_eq!(reader.say(&read(key)), Reply::Array(Vec::new()), "{placement}");
+                assert_eq!(writer.say(&write(key)), Reply::OK);
+                assert!(is_refusal(&reader.say(&read(key))), "{key} with {placement}");
+                assert!(is_refusal(&reader.say(&format!("{} 999", read(key)))), "{key} with {placement}");
+                for commands in [&[&*read(key)][..], &[&write(key + 100), &read(key + 100)]] {
+                    let replies = exec(&mut reader, commands);
+                    let is_refused =
+                        matches!(&replies, Reply::Array(all) if all.last().is_some_and(is_refusal));
+                    assert!(is_refused, "{commands:?} with {placement}: {replies:?}");
+                }
+            }
+        }
+    });
+}

@@ -57,7 +57,7 @@ fn share_local_replica(caller: &Caller, batches: &[Batch]) -> bool {
 /// Whether a command would be refused now, although an earlier one may write its key.
 fn has_ambiguous_key(caller: &Caller, command: &Command, args: Args<'_>) -> bool {
     let Run::Data(plan) = command.run else { return false };
-    if !["t.read", "t.delete", "t.counter"].contains(&command.name) {
+    if !["t.delete", "t.counter"].contains(&command.name) {
         return false;
     }
     let database = caller.host.catalog.database(caller.database);
