@@ -14,9 +14,12 @@ fn assert_reaches(situation: &str, workload: Workload, tables: &[&str], operatio
         is_eventual: false,
     };
     let table = |name: &&str| TableSpec { name: (*name).to_owned(), placement: placement.clone() };
-    let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+    assert_reaches_on(situation, workload, tables.iter().map(table).collect(), operation);
+}
+
+fn assert_reaches_on(situation: &str, workload: Workload, tables: Vec<TableSpec>, operation: NodeOperation) {
+    let mut scenario = Scenario { nodes: 3, tables, ..Scenario::for_conformance() };
     scenario.settings.think_ms = 10;
-    scenario.tables = tables.iter().map(table).collect();
     scenario.workloads = vec![workload];
     scenario.operations =
         vec![PlannedOperation { at_ms: 2_000, via: 0, operation: Operation::Nodes(operation) }];
@@ -28,6 +31,18 @@ fn assert_reaches(situation: &str, workload: Workload, tables: &[&str], operatio
 #[ignore = "slow: `just slow` and CI run it"]
 fn a_script_that_lists_keys_sees_whole_transfers() {
     assert_reaches("audit by Script", Workload::Bank, &["db1", "db2"], NodeOperation::Backup);
+}
+
+/// Without partitions, the script lists the keys of this node's replicas, and takes no lock.
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn a_script_that_lists_keys_of_two_replicas_sees_whole_transfers() {
+    let table = |(name, storage): (&str, _)| TableSpec {
+        name: name.to_owned(),
+        placement: Placement { copies: Copies::All, storage, partitions: None, is_eventual: false },
+    };
+    let tables = [("db1", Storage::Disc), ("db2", Storage::Ram)].map(table).into();
+    assert_reaches_on("audit by Script", Workload::Bank, tables, NodeOperation::Backup);
 }
 
 #[test]
