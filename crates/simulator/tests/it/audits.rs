@@ -14,16 +14,20 @@ fn assert_reaches(situation: &str, workload: Workload, tables: &[&str], operatio
         is_eventual: false,
     };
     let table = |name: &&str| TableSpec { name: (*name).to_owned(), placement: placement.clone() };
-    assert_reaches_on(situation, workload, tables.iter().map(table).collect(), operation);
+    assert_run_reaches(situation, &busy(workload, tables.iter().map(table).collect(), operation));
 }
 
-fn assert_reaches_on(situation: &str, workload: Workload, tables: Vec<TableSpec>, operation: NodeOperation) {
+fn busy(workload: Workload, tables: Vec<TableSpec>, operation: NodeOperation) -> Scenario {
     let mut scenario = Scenario { nodes: 3, tables, ..Scenario::for_conformance() };
     scenario.settings.think_ms = 10;
     scenario.workloads = vec![workload];
     scenario.operations =
         vec![PlannedOperation { at_ms: 2_000, via: 0, operation: Operation::Nodes(operation) }];
-    let report = assert_passes(&scenario, Mode::Workloads);
+    scenario
+}
+
+fn assert_run_reaches(situation: &str, scenario: &Scenario) {
+    let report = assert_passes(scenario, Mode::Workloads);
     assert!(report.situations.contains(situation), "only {:?} were reached", report.situations);
 }
 
@@ -42,7 +46,10 @@ fn a_script_that_lists_keys_of_two_replicas_sees_whole_transfers() {
         placement: Placement { copies: Copies::All, storage, partitions: None, is_eventual: false },
     };
     let tables = [("db1", Storage::Disc), ("db2", Storage::Ram)].map(table).into();
-    assert_reaches_on("audit by Script", Workload::Bank, tables, NodeOperation::Backup);
+    let mut scenario = busy(Workload::Bank, tables, NodeOperation::Backup);
+    scenario.settings.think_ms = 1;
+    // About one run in three lists the keys while an account is being opened.
+    (1..=6).for_each(|seed| assert_run_reaches("audit by Script", &Scenario { seed, ..scenario.clone() }));
 }
 
 #[test]
