@@ -268,7 +268,11 @@ fn a_sleeping_group_serves_in_time_whatever_happens_to_a_member() {
     let seed = Seed::of("a_sleeping_group_serves_in_time_whatever_happens_to_a_member");
     let cases = u64::from(mnemon_testkit::cases(scaled(6, 20)));
     let (mut from_sleep, mut half_asleep, mut slowest) = (0, 0, 0);
-    for number in 0..cases {
+    // Few storms catch a group while it falls asleep, so more run until one has.
+    for number in 0..20 * cases {
+        if number >= cases && from_sleep > 0 && half_asleep > 0 {
+            break;
+        }
         let mut night = night(&seed, number);
         for _ in 0..40 {
             let is_early = night.below(4) > 0;
