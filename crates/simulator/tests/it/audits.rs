@@ -62,6 +62,17 @@ fn a_join_sees_whole_transfers() {
 #[ignore = "slow: `just slow` and CI run it"]
 fn an_export_has_whole_transfers() {
     assert_reaches("audit by Export", Workload::Bank, &["db1", "t2"], NodeOperation::Backup);
+    // With more partitions than a scan opens at once, only a cut gives one state.
+    let placement = Placement {
+        copies: Copies::Count(1),
+        storage: Storage::Ram,
+        partitions: Some(20),
+        is_eventual: false,
+    };
+    let mut scenario =
+        busy(Workload::Bank, vec![TableSpec { name: "t1".to_owned(), placement }], NodeOperation::Backup);
+    scenario.settings.think_ms = 1;
+    (1..=3).for_each(|seed| assert_run_reaches("audit by Export", &Scenario { seed, ..scenario.clone() }));
 }
 
 #[test]
