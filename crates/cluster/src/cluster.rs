@@ -246,7 +246,7 @@ impl Cluster {
     /// Lets other nodes forward commands to a server, and finds the servers of the other nodes.
     pub fn connect_clients(&mut self, server: &Arc<dyn ClientServer>) {
         let services = &self.status.controller.services;
-        services.clients.get_or_init(|| Arc::downgrade(server));
+        self.status.controller.peers.clients.get_or_init(|| Arc::downgrade(server));
         if server.cluster_port().is_some() {
             self.tasks.add("client-ports", &Arc::downgrade(services), client_ports::follow);
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use mnemon_store::call::{Leader, Ran};
 use mnemon_table::router::Protocol;
 
 /// The server for Redis clients.
@@ -21,6 +22,9 @@ pub trait ClientServer: Send + Sync {
         request: &'f [u8],
         max_bytes: usize,
     ) -> BoxFuture<'f, Option<Vec<u8>>>;
+
+    /// Runs [calls](mnemon_store::call) for a group that this node leads. Returns `None` if it has stopped.
+    fn run_calls(&self, leader: &dyn Leader, calls: &[&[u8]]) -> Option<Ran>;
 
     /// Receives the result of a poll of the members.
     fn set_sentinel_nodes(&self, nodes: SentinelNodes);

@@ -30,7 +30,6 @@ use subscribers::PubSub;
 #[derive(ThreadSafe)]
 pub(crate) struct Services {
     peers: Arc<Peers>,
-    pub(crate) clients: OnceLock<Weak<dyn ClientServer>>,
     operators: OnceLock<Weak<dyn OperatorServer>>,
     /// The local processes that other nodes can call.
     pub(crate) processes: OnceLock<Processes>,
@@ -47,7 +46,6 @@ impl Services {
     pub(crate) fn new(peers: &Arc<Peers>) -> Self {
         Self {
             peers: peers.clone(),
-            clients: OnceLock::new(),
             operators: OnceLock::new(),
             processes: OnceLock::new(),
             pubsub: Arc::new(PubSub::new(peers)),
@@ -60,6 +58,6 @@ impl Services {
     }
 
     fn clients(&self) -> Option<Arc<dyn ClientServer>> {
-        self.clients.get()?.upgrade()
+        self.peers.clients.get()?.upgrade()
     }
 }

@@ -5,13 +5,15 @@
 
 use std::ops::Deref;
 
+use mnemon_store::call::CallResult;
 use mnemon_store::memory::Reservation;
 use mnemon_store::receipts::{ReplySource, RequestId};
 use mnemon_store::{Check, Op, StoreError, TableId, TableOp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::entry::encode;
+use crate::entry::{Body, encode};
 
 /// A body of up to this many bytes needs no allocation, which another thread would have to free.
 const INLINE_BYTES: usize = 104;
@@ -20,6 +22,12 @@ const INLINE_BYTES: usize = 104;
 const COMMIT: u8 = 0;
 /// The first byte of `Body::Fill`.
 const FILL: u8 = 12;
+/// The first byte of `Body::Call`.
+const CALL: u8 = 21;
+/// The first byte of `Body::Effects`.
+const EFFECTS: u8 = 22;
+/// The first byte of `Body::Result`.
+const RESULT: u8 = 23;
 /// The encoded length of a commit's operations if it has one.
 const ONE_OP: u8 = 1;
 /// The first byte of `Check::Request`.
@@ -77,9 +85,23 @@ impl EncodedBody {
         Self::in_pipeline(pipeline, &(variant, time_ms, check.as_slice(), ONE_OP, table, op, with_before))
     }
 
-    /// Whether this is `Body::Commit` or `Body::Fill`.
+    /// Encodes the `Body::Result` of a call.
+    pub(crate) fn of_result(result: &CallResult) -> Result<Self, StoreError> {
+        Self::of(&Body::Result(result.as_deref().map(Bytes::new).map_err(|declined| *declined)))
+    }
+
+    /// Whether the body only reads and writes rows.
     pub(crate) fn is_commit(&self) -> bool {
-        matches!(split_pipeline(&self.bytes).1.first().copied(), Some(COMMIT | FILL))
+        matches!(
+            split_pipeline(&self.bytes).1.first().copied(),
+            Some(COMMIT | FILL | CALL | EFFECTS | RESULT)
+        )
+    }
+
+    /// The request, if this is `Body::Call`.
+    #[inline]
+    pub(crate) fn call(&self) -> Option<&[u8]> {
+        postcard::from_bytes(self.bytes.strip_prefix(&[CALL])?).ok()
     }
 }
 
@@ -147,7 +169,6 @@ mod tests {
     use mnemon_store::two_phase::TransactionId;
 
     use super::*;
-    use crate::entry::Body;
 
     const TABLE: TableId = TableId(70_000);
 
@@ -180,6 +201,18 @@ mod tests {
         let body = EncodedBody::of_op(None, false, Some(id), 1 << 40, TABLE, &append(1).op).unwrap();
         assert_eq!(body.to_vec(), encode(&Body::Commit(whole)).unwrap());
         assert_eq!(decode_write(&body), Some((append(1), Some(id))));
+    }
+
+    #[test]
+    fn the_bodies_of_calls_are_recognized() {
+        let bodies = [
+            Body::Call(Bytes::new(b"run")),
+            Body::Effects(commit(Vec::new())),
+            Body::Result(Ok(Bytes::new(b""))),
+        ];
+        let encoded = bodies.map(|body| EncodedBody::of(&body).unwrap());
+        assert!(encoded.iter().all(EncodedBody::is_commit));
+        assert_eq!(encoded.each_ref().map(EncodedBody::call), [Some(&b"run"[..]), None, None]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 mod announcing;
 mod applying;
 mod busy_poll;
+mod calls;
 mod driver;
 mod fencing;
 mod full_disc;
@@ -32,6 +33,7 @@ use std::task::{Wake, Waker};
 
 use mnemon_disc::log::Committer;
 use mnemon_platform::channel::Sender;
+use mnemon_store::memory::Reservation;
 use mnemon_store::{CheckpointSchedule, Clock, SchemaWatcher};
 use parking_lot::Mutex;
 use raft::eraftpb::{Message, MessageType};
@@ -141,6 +143,8 @@ pub(crate) struct Engine {
     sent: Sent,
     /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
+    /// The memory for applying the effects of calls.
+    effects_memory: Reservation,
     /// The snapshots of write holds, each with the index of its last entry.
     snapshot_requests: Vec<(u64, SnapshotRequest)>,
     accepted: Accepted,
@@ -226,6 +230,7 @@ impl Engine {
             base,
             sent: Sent::default(),
             waiting: Vec::new(),
+            effects_memory: Reservation::NONE,
             snapshot_requests: Vec::new(),
             accepted: Accepted::default(),
             large_appends: LargeAppends::default(),
@@ -429,7 +434,7 @@ impl Engine {
         self.end_lease_of_follower();
         loop {
             self.send_proposals();
-            let has_more = self.propose();
+            let has_more = self.propose(runner)?;
             self.announcement.send_if_due(has_more, &mut self.member, &self.context.shared.store);
             self.ask();
             self.process_all_ready(runner)?;

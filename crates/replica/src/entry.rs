@@ -2,6 +2,7 @@
 
 use mnemon_control::{AttemptId, FormatLevel, JobChange};
 use mnemon_disc::log::Purpose;
+use mnemon_store::call::Declined;
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::Step;
 use mnemon_store::{
@@ -9,6 +10,7 @@ use mnemon_store::{
     encoding, purpose_of,
 };
 use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
 
 use crate::encoded_body::{EncodedBody, decode_write, split_pipeline};
 use crate::losses::LossChange;
@@ -45,7 +47,7 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// Whether its body is [`Body::Commit`] or [`Body::Fill`].
+    /// Whether it only reads and writes rows.
     pub(crate) fn is_commit(&self) -> bool {
         self.body.is_commit()
     }
@@ -110,6 +112,12 @@ pub(crate) enum Body<'a> {
     DefaultCopies(String),
     /// Clears the garbage records of these placeholders.
     Collected(Vec<TableId>),
+    /// The request of a [call](mnemon_store::call). It is only sent to the leader, which logs `Result` in its place.
+    Call(#[serde(borrow)] &'a Bytes),
+    /// The effects of the calls in this entry. It comes first, and has no proposer.
+    Effects(#[serde(borrow)] Commit<'a>),
+    /// The reply to a call.
+    Result(#[serde(borrow)] Result<&'a Bytes, Declined>),
 }
 
 /// A step of a job in the main group. Only append variants.
@@ -125,11 +133,17 @@ impl Body<'_> {
     /// Whether this adds or deletes data. Entries that only keep the cluster running have the highest priority.
     pub(crate) fn purpose(&self) -> Purpose {
         match self {
-            Self::Commit(commit) if commit.ops.iter().all(|op| op.op.is_read()) => Purpose::Delete,
-            Self::Commit(commit) => purpose_of(commit.ops.iter().map(|op| &op.op).filter(|op| !op.is_read())),
-            Self::Fill(_) | Self::Table(_) | Self::JobStep(..) | Self::Job(JobChange::Submit(..)) => {
-                Purpose::Write
+            Self::Commit(commit) | Self::Effects(commit) if commit.ops.iter().all(|op| op.op.is_read()) => {
+                Purpose::Delete
             }
+            Self::Commit(commit) | Self::Effects(commit) => {
+                purpose_of(commit.ops.iter().map(|op| &op.op).filter(|op| !op.is_read()))
+            }
+            Self::Fill(_)
+            | Self::Call(_)
+            | Self::Table(_)
+            | Self::JobStep(..)
+            | Self::Job(JobChange::Submit(..)) => Purpose::Write,
             Self::Transaction(Step::Prepare { commit, .. } | Step::Decide { commit, .. }) => {
                 Commit::decode(commit).map_or(Purpose::Write, |commit| Body::Commit(commit).purpose())
             }
@@ -237,7 +251,10 @@ impl<'a> DecodedEntry<'a> {
         };
         self.proposals.iter().all(|(_, body)| match body {
             DecodedBody::Write(write, _) => is_simple(&write.op),
-            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => is_quick(commit),
+            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit) | Body::Effects(commit)) => {
+                is_quick(commit)
+            }
+            DecodedBody::Other(Body::Result(_)) => true,
             DecodedBody::Other(Body::Transaction(
                 Step::Prepare { commit, .. } | Step::Decide { commit, .. },
             )) => Commit::decode(commit).is_ok_and(|commit| is_quick(&commit)),

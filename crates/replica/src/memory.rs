@@ -18,7 +18,7 @@ impl Shared {
             admit_commit(&self.store, commit, Replication::Raft(&|| self.other_nodes()))
         };
         match body {
-            Body::Commit(commit) | Body::Fill(commit) => admit(commit),
+            Body::Commit(commit) | Body::Fill(commit) | Body::Effects(commit) => admit(commit),
             Body::Transaction(Step::Prepare { commit, .. } | Step::Decide { commit, .. }) => {
                 Commit::decode(commit).map_or(Ok(Reservation::NONE), |commit| admit(&commit))
             }

@@ -6,10 +6,14 @@
 //!
 //! On timeout the caller receives `NoQuorum` if the proposal was never sent, and `OutcomeUnknown` otherwise.
 //! In the second case the proposal stays queued, because later ones cannot be applied without it.
+//!
+//! A call is sent only once, and resent as a refusal with the same number. If it has cost its leader an election, it
+//! therefore cannot do the same to each next one.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use mnemon_control::JobReply;
+use mnemon_store::call::{CallResult, Declined};
 use mnemon_store::{Applied, GroupId, StoreError, TableId};
 use tokio::sync::oneshot;
 
@@ -32,6 +36,7 @@ pub(crate) enum Answer {
     Name(Option<(Claim, bool)>),
     Job(JobReply),
     Step(bool),
+    Call(CallResult),
     /// The proposal waits for locks, and a later entry has its result.
     Queued,
     /// The proposal was rejected or timed out, or its result is unknown.
@@ -145,8 +150,14 @@ impl Proposals {
     pub(crate) fn send_after(&mut self, number: u64) -> Vec<Proposal> {
         let first = self.oldest().unwrap_or(0);
         let skipped = usize::try_from((number + 1).saturating_sub(first)).unwrap_or(usize::MAX);
-        let unsent: Vec<_> =
-            self.waiting.iter().skip(skipped).map(|waiting| waiting.proposal.clone()).collect();
+        let send = |Waiting { proposal, .. }: &mut Waiting| {
+            let refusal =
+                proposal.body.call().and_then(|_| EncodedBody::of_result(&Err(Declined::Lost)).ok());
+            let Some(refusal) = refusal else { return proposal.clone() };
+            self.bytes = self.bytes + refusal.len() - proposal.body.len();
+            Proposal { body: std::mem::replace(&mut proposal.body, refusal), ..*proposal }
+        };
+        let unsent: Vec<_> = self.waiting.iter_mut().skip(skipped).map(send).collect();
         self.sent = self.sent.max(unsent.last().map_or(0, |proposal| proposal.number));
         unsent
     }

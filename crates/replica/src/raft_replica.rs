@@ -12,11 +12,13 @@ use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
+use mnemon_store::call::{CallResult, Declined};
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
     SchemaChange, Store, StoreError, TableOp, TableReplica, purpose_of,
 };
 use parking_lot::Mutex;
+use serde_bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
 use crate::directory::Membership;
@@ -83,7 +85,7 @@ impl Shared {
         self.queue_encoded(made_at, body, self.store.monotonic_ms())
     }
 
-    fn check_disc_space(&self, purpose: impl FnOnce() -> Purpose) -> Result<(), StoreError> {
+    pub(crate) fn check_disc_space(&self, purpose: impl FnOnce() -> Purpose) -> Result<(), StoreError> {
         if self.is_full.load(Ordering::Relaxed)
             && let Some(refusal) = self.refusal.lock().clone()
             && purpose() <= refusal.up_to
@@ -536,6 +538,21 @@ impl Replica for RaftReplica {
                     applied.outcomes.pop().map(|outcome| (applied.clock, outcome)).ok_or_else(ended)
                 }
                 Ok(Answer::Commit(Err(cause)) | Answer::Failed(cause)) => Err(cause),
+                _ => Err(ended()),
+            }
+        }))
+    }
+
+    fn call(&self, request: &[u8]) -> CommitResult<Result<CallResult, StoreError>> {
+        // Whether a limit applies depends on the writes, so the caller finds out with an ordinary commit.
+        let Ok(answer) = self.propose(self.applied(), &Body::Call(Bytes::new(request))) else {
+            return CommitResult::Ready(Ok(Err(Declined::Unfit)));
+        };
+        let answer = self.metered(answer);
+        CommitResult::Later(Box::pin(async move {
+            match answer.await {
+                Ok(Answer::Call(result)) => Ok(result),
+                Ok(Answer::Failed(cause)) => Err(cause),
                 _ => Err(ended()),
             }
         }))

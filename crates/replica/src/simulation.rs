@@ -6,6 +6,7 @@
 mod addresses;
 mod announcing;
 mod arbiter;
+mod calls;
 mod catching_up;
 mod full_disc;
 mod leases;
@@ -56,6 +57,8 @@ struct Storm {
     clock: Arc<ManualClock>,
     /// The key of each commit, with the receiver for its result.
     asked: Vec<(String, Awaited<Answer>)>,
+    /// The receivers for the results of calls.
+    calls: Vec<Awaited<Answer>>,
     leaders: BTreeMap<u64, MemberId>,
     identities: u64,
     /// The member that is partitioned from the others, or 0 for none.
@@ -81,6 +84,7 @@ impl Storm {
             random,
             clock: Arc::new(ManualClock::at(1_000)),
             asked: Vec::new(),
+            calls: Vec::new(),
             leaders: BTreeMap::new(),
             identities: founders + 1,
             cut_off: MemberId::NONE,
@@ -237,6 +241,7 @@ impl Storm {
             }
             870..880 => self.survive(at, false),
             880 => drop(self.reserve(at, &format!("reserved by {at}"))),
+            881..970 if choice < 881 + self.writes && choice.is_multiple_of(3) => self.call(at),
             881..970 if choice < 881 + self.writes => self.ask(at),
             881..970 => {}
             970..975 => self.wipe_if_removed(at),
@@ -385,6 +390,7 @@ impl Storm {
         for other in &running[1..] {
             assert_eq!(other.engine.machine, running[0].engine.machine);
         }
+        calls::check(stores[0], &mut self.calls);
         let mut acknowledged = 0;
         for (key, answer) in &mut self.asked {
             let found = stores[0].get(&copies[0], key.as_bytes());

@@ -182,7 +182,13 @@ impl StateMachine {
     ) -> Result<bool, StoreError> {
         let (mut changes_status, own) = (false, to.own.lock().proposer());
         self.time_ms = entry.time_ms;
-        for proposals in entry.proposals.chunks_mut(PREFETCHED) {
+        let (effects, proposals) = match &mut entry.proposals[..] {
+            [(head, DecodedBody::Other(Body::Effects(effects))), others @ ..] => {
+                (self.commit_effects(to, index, head, std::mem::take(effects))?, others)
+            }
+            all => (Ok(()), all),
+        };
+        for proposals in proposals.chunks_mut(PREFETCHED) {
             prefetch(to.store, proposals);
             for (proposal, body) in proposals {
                 let by = proposal.proposer;
@@ -213,6 +219,10 @@ impl StateMachine {
                             });
                             results.push((proposal.number, Answer::Commit(applied)));
                         }
+                    }
+                    DecodedBody::Other(Body::Result(result)) if is_own => {
+                        let result = effects.clone().map(|()| result.map(|reply| reply.to_vec()));
+                        results.push((proposal.number, result.map_or_else(Answer::Failed, Answer::Call)));
                     }
                     DecodedBody::Other(body) => {
                         let body = std::mem::replace(body, Body::Nothing);
@@ -309,7 +319,7 @@ impl StateMachine {
             Body::RaiseLevel { .. } => {
                 Answer::Failed(StoreError::NoQuorum("a node has just joined; retry".to_owned()))
             }
-            Body::Nothing => Answer::Schema(Ok(())),
+            Body::Nothing | Body::Call(_) | Body::Effects(_) | Body::Result(_) => Answer::Schema(Ok(())),
             Body::Loss(change) => {
                 self.losses.apply(index, change);
                 Answer::Schema(Ok(()))

@@ -4,7 +4,6 @@
 //! returned as a future.
 
 pub(crate) mod admission;
-mod batching;
 mod local_writes;
 mod plans;
 mod routing;

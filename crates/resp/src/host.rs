@@ -25,9 +25,9 @@ use crate::long_work::LongWork;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
+use crate::routing::Conflicts;
 use crate::routing::{Outbox, RoutedTransaction};
 use crate::script::Scripts;
-use crate::script::batch::Batches;
 use crate::sentinel::{Sentinel, SentinelSettings};
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
@@ -121,7 +121,7 @@ pub struct Host {
     pub(crate) sentinel: Option<Sentinel>,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
-    pub(crate) batches: Batches,
+    pub(crate) conflicts: Conflicts,
     pub(crate) long_work: LongWork,
     /// The lanes of commands that use several groups.
     pub(crate) cross_group_lanes: Lanes<Arc<RoutedTransaction>>,
@@ -172,7 +172,7 @@ impl Host {
             sentinel: settings.sentinel.map(Sentinel::new),
             pause: Pause::default(),
             scripts: Scripts::default(),
-            batches: Batches::default(),
+            conflicts: Conflicts::default(),
             long_work: LongWork::new(settings.threads),
             cross_group_lanes: Lanes::default(),
             started_ms: now_ms,

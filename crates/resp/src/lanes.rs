@@ -102,11 +102,6 @@ impl<J> State<J> {
 }
 
 impl<J> Lanes<J> {
-    /// Whether a job with this footprint would wait for others.
-    pub(crate) fn is_busy(&self, footprint: &Footprint) -> bool {
-        self.0.lock().lane_of(footprint).is_some()
-    }
-
     /// Queues a job, and returns its reply. A new lane is passed to `drive`, which runs in its own task so that no
     /// client can hold up the others.
     pub(crate) async fn run<F>(

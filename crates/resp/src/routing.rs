@@ -16,7 +16,7 @@ mod queries;
 mod serve;
 mod split;
 mod transaction;
-mod wire;
+pub(crate) mod wire;
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::users::User;
 use call::CommandCall;
-pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
+pub(crate) use cross_group::{Conflicts, needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;

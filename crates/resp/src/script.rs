@@ -2,10 +2,12 @@
 //!
 //! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row
 //! that it read, it runs again. After repeated conflicts, writers of those rows wait for it (see
-//! [`mnemon_table::Turn`]). On a replicated database, scripts on the same keys share a commit (see [`batch`]).
+//! [`mnemon_table::Turn`]). On a replicated database, the leader runs short scripts, which then cannot conflict (see
+//! [`call`]).
 
-pub(crate) mod batch;
+pub(crate) mod call;
 pub(crate) mod fetching;
+mod leader;
 pub(crate) mod pending_commit;
 mod reach;
 pub(crate) mod reply;
@@ -35,6 +37,7 @@ pub(crate) struct CachedScript {
     pub(crate) script: Script,
     /// Whether the script's last run was too slow for an I/O thread.
     pub(crate) is_long: AtomicBool,
+    habit: call::Habit,
 }
 
 /// The scripts of a server.
@@ -73,7 +76,8 @@ impl Scripts {
         interpreter.check(&script)?;
         self.return_to_pool(interpreter);
         let digest = script.digest().to_owned();
-        let known = Arc::new(CachedScript { script, is_long: AtomicBool::new(false) });
+        let known =
+            Arc::new(CachedScript { script, is_long: AtomicBool::new(false), habit: call::Habit::default() });
         let mut library = self.known.lock();
         library.by_digest.insert(digest.clone().into_bytes(), known.clone());
         if !lasts {

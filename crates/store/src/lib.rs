@@ -41,6 +41,7 @@
 
 mod apply;
 pub mod bits;
+pub mod call;
 mod change_tracker;
 mod checkpoint;
 pub mod clock;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use mnemon_disc::Synced;
 use serde::{Deserialize, Serialize};
 
+use crate::call::{CallResult, Declined};
 use crate::commit::{Applied, Commit};
 use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
@@ -252,6 +253,11 @@ pub trait Replica: Send + Sync + 'static {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
         self.commit_prepared(copy, Precondition::NONE, time_ms, op)
+    }
+
+    /// Has the group's leader run a [call](crate::call). Completes when this replica has applied its effects.
+    fn call(&self, _request: &[u8]) -> CommitResult<Result<CallResult, StoreError>> {
+        CommitResult::Ready(Ok(Err(Declined::Unfit)))
     }
 
     /// Changes tables and indexes.

@@ -246,6 +246,19 @@ impl Store {
         Ok(self.live(copy.get(key)?.0))
     }
 
+    /// Like [`read`](Self::read), but rows and fields expire by the given time.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub fn read_at_time(
+        &self,
+        copy: &TableReplica,
+        key: &[u8],
+        time_ms: u64,
+    ) -> Result<Option<Row>, StoreError> {
+        Ok(copy.get(key)?.0.and_then(|row| row.live_by(|| time_ms)))
+    }
+
     /// Returns the live row of a key and the clock of the last deletion in its shard. If the row is absent,
     /// it has been absent at least since that clock.
     ///

@@ -17,7 +17,7 @@ mod retry_queues;
 mod retry_time;
 mod turn;
 
-pub use attempt::{Attempt, Committing, Effects};
+pub use attempt::{Attempt, CallStart, Committing, Effects};
 pub(crate) use closure::{SnapshotSession, TransactionStep};
 pub use closure::{Transaction, TransactionOptions};
 pub use retry::{Again, Rejection, Retried, Stop, retry};

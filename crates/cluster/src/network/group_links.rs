@@ -12,6 +12,7 @@ use mnemon_replica::{
     LogMemory, Member, MemberId, Placed, RaftReplica, SnapshotOffer, Status, TransferError,
 };
 use mnemon_store::GroupId;
+use mnemon_store::call::{Leader, Ran};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -243,6 +244,10 @@ impl mnemon_replica::Links for GroupLinks {
         self.placement.as_ref().is_none_or(|groups| {
             groups.borrow().get(&self.group).is_some_and(|placed| placed.storage.may_vote(member.node))
         })
+    }
+
+    fn run_calls(&self, leader: &dyn Leader, calls: &[&[u8]]) -> Option<Ran> {
+        self.peers.clients.get()?.upgrade()?.run_calls(leader, calls)
     }
 
     fn members_changed(&self, members: &[Member]) {

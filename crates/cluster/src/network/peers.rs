@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -23,6 +23,7 @@ use super::node_state::{Duty, NodeState};
 use super::sightings::{FailureDetector, NodeLiveness};
 use super::state_exchange::NodeStates;
 use super::wire::{Request, encode};
+use crate::front_ends::ClientServer;
 use crate::health::damage::DamageReports;
 
 /// Startup grace period for a node that has never connected.
@@ -68,6 +69,8 @@ pub(crate) struct Peers {
     pub(crate) introductions: Introductions,
     /// The memory of the entries that this node's replicas retain for the other nodes.
     pub(crate) log_memory: Arc<LogMemory>,
+    /// The server that runs the commands of other nodes.
+    pub(crate) clients: OnceLock<Weak<dyn ClientServer>>,
     /// Members to which there is no connection.
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
@@ -98,6 +101,7 @@ impl Peers {
             beacon,
             members: Arc::default(),
             introductions: Introductions::default(),
+            clients: OnceLock::new(),
             log_memory: Arc::default(),
             absent: RwLock::default(),
             met: Mutex::default(),

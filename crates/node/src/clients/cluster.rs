@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use mnemon_cluster::{ClientAddress, ClientServer, Cluster, ClusterStatus, SentinelNodes};
 use mnemon_resp::{ClusterMap, ClusterNode, Host, SentinelView, Topology};
+use mnemon_store::call::{Leader, Ran};
 use mnemon_table::router::Protocol;
 
 /// The server and the cluster both refer to this weakly.
@@ -62,6 +63,10 @@ impl ClientServer for ClusterLink {
             Some(host) => host.serve_commands(protocol, request, max_bytes),
             None => Box::pin(std::future::ready(None)),
         }
+    }
+
+    fn run_calls(&self, leader: &dyn Leader, calls: &[&[u8]]) -> Option<Ran> {
+        Some(self.host.upgrade()?.run_calls(leader, calls))
     }
 
     fn set_sentinel_nodes(&self, SentinelNodes { running, absent, is_cut_off }: SentinelNodes) {

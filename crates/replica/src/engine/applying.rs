@@ -1,5 +1,6 @@
 //! Applies committed entries: commits to the tables, and membership changes to the Raft configuration.
 
+use mnemon_store::memory::Reservation;
 use raft::eraftpb::{Entry as LogEntry, EntryType};
 
 use super::driver::Runner;
@@ -71,6 +72,9 @@ impl Engine {
         self.has_committed = self.member.is_leader();
         self.context.shared.publish_machine(&self.machine);
         self.context.shared.set_applied(last);
+        if self.has_applied_log() {
+            self.effects_memory = Reservation::NONE;
+        }
         self.reply_to_callers();
         self.reads.applied(last);
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! Wake-ups dominate the cost of a RAM commit. Frames and proposals therefore go to the task, on the runtime
 //! that received them, and it handles short work. The thread runs the ticks and everything that may block:
-//! schema and membership changes, snapshots, and long commits.
+//! schema and membership changes, snapshots, calls, and long commits.
 //!
 //! The task never blocks on the engine's lock: if the lock is taken, it leaves the work to the thread. Both take
 //! frames from one queue while they hold that lock, so the frames reach the engine in order.
@@ -294,8 +294,10 @@ impl Driver {
                 engine.work_on(Runner::Task)?;
             }
             let log = engine.member.log();
-            let has_long_work =
-                !engine.jobs.is_empty() || log.is_snapshot_wanted() || engine.retention.awaits_read(log);
+            let has_long_work = engine.has_calls() && engine.has_applied_log()
+                || !engine.jobs.is_empty()
+                || log.is_snapshot_wanted()
+                || engine.retention.awaits_read(log);
             Ok(if engine.postponed.is_some() || has_long_work {
                 Progress::LeftToThread
             } else if engine.is_interrupted() {

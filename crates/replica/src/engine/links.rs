@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::GroupId;
+use mnemon_store::call::{Leader, Ran};
 use tokio::runtime::Handle;
 
 use crate::catch_up::SnapshotOffer;
@@ -77,6 +78,11 @@ pub trait Links: Send + Sync + 'static {
     /// Whether a learner of a data group may become a voter.
     fn may_vote(&self, _member: &Member) -> bool {
         true
+    }
+
+    /// Runs [calls](mnemon_store::call) for the leader. Returns `None` if this node has no server for them.
+    fn run_calls(&self, _leader: &dyn Leader, _calls: &[&[u8]]) -> Option<Ran> {
+        None
     }
 
     /// Reports the current members and their addresses.

@@ -1,8 +1,10 @@
 //! Sends proposals and read requests to the leader, and batches proposals into log entries.
 
 use super::Engine;
+use super::driver::Runner;
 use super::leader_time::LeaderTime;
-use crate::entry::{Entry, encode, split_into_batches};
+use crate::entry::{Entry, Proposal, encode, split_into_batches};
+use crate::error::GroupError;
 use crate::members::MemberId;
 use crate::wire::encode_proposals;
 
@@ -39,7 +41,7 @@ impl Engine {
 
     /// Batches the queued proposals into one entry, or several if they are large. Returns whether an entry,
     /// which carries the commit index to the followers, is sent now or soon.
-    pub(super) fn propose(&mut self) -> bool {
+    pub(super) fn propose(&mut self, runner: Runner) -> Result<bool, GroupError> {
         if !self.member.is_leader() {
             // This member is not the leader, so drop the queued proposals. Their proposers will resend them.
             self.waiting.clear();
@@ -49,17 +51,19 @@ impl Engine {
         // a quorum has therefore recorded the membership that its proposer saw.
         let applied = self.context.shared.applied();
         if self.is_held() || self.waiting.is_empty() {
-            return false;
+            return Ok(false);
         }
         // Proposals that arrive during a sync share the next entry. In a RAM group, replication plays the
         // role of the sync.
         let is_replicating = self.journal.is_in_ram() && self.member.last_index() > self.member.committed();
+        let has_calls = self.has_calls();
         if self.journal.is_syncing()
             || is_replicating
+            || has_calls && (runner == Runner::Task || !self.has_applied_log())
             || self.retention.is_congested(self.member.log())
             || self.waiting.iter().any(|proposal| proposal.made_at > applied)
         {
-            return true;
+            return Ok(true);
         }
         if std::mem::replace(&mut self.timed_term, self.member.term()) != self.member.term() {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
@@ -69,28 +73,34 @@ impl Engine {
             self.leader_time = LeaderTime::Known;
         }
         let time_ms = self.context.shared.store.now_ms();
-        let do_others_wait = self
-            .waiting
-            .iter()
-            .any(|proposal| proposal.proposer.member != self.base.own || !proposal.is_commit());
-        let waiting = std::mem::take(&mut self.waiting);
-        for proposals in split_into_batches(&waiting) {
-            let is_appended = match encode(&Entry { time_ms, proposals }) {
-                Ok(data) => self.member.propose(data),
-                Err(cause) => {
-                    tracing::error!(%cause, "cannot encode a Raft log entry; dropping its proposals");
-                    false
-                }
-            };
-            if !is_appended {
-                self.accepted.clear();
-            }
+        if has_calls {
+            let proposals = self.run_calls(time_ms)?;
+            self.append(&Entry { time_ms, proposals: &proposals });
+        } else {
+            let waiting = std::mem::take(&mut self.waiting);
+            split_into_batches(&waiting).for_each(|proposals| self.append(&Entry { time_ms, proposals }));
         }
         self.finish_hold();
-        if do_others_wait {
+        Ok(true)
+    }
+
+    fn append(&mut self, entry: &Entry<'_>) {
+        let is_appended = match encode(entry) {
+            Ok(data) => self.member.propose(data),
+            Err(cause) => {
+                tracing::error!(%cause, "cannot encode a Raft log entry; dropping its proposals");
+                false
+            }
+        };
+        if !is_appended {
+            self.accepted.clear();
+        }
+        let is_awaited = |proposal: &Proposal| {
+            ![self.base.own, MemberId::NONE].contains(&proposal.proposer.member) || !proposal.is_commit()
+        };
+        if entry.proposals.iter().any(is_awaited) {
             self.announcement.awaited = self.member.last_index();
         }
-        true
     }
 
     /// Sends one ReadIndex request for all waiting reads.

@@ -36,7 +36,9 @@ impl LostRows {
     pub(super) fn adapt(&mut self, store: &Store, body: &mut DecodedBody<'_>) -> Result<(), StoreError> {
         match body {
             DecodedBody::Write(write, _) => self.may_have_diverged |= self.incomplete.contains(&write.table),
-            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => self.adapt_commit(store, commit),
+            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit) | Body::Effects(commit)) => {
+                self.adapt_commit(store, commit)
+            }
             DecodedBody::Other(Body::Transaction(
                 Step::Prepare { commit, .. } | Step::Decide { commit, .. },
             )) => {

@@ -13,6 +13,7 @@ use mnemon_disc::log::{Committer, Preparer};
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_platform::channel::{Receiver, channel};
+use mnemon_store::call::{Leader, Ran};
 use mnemon_store::{GroupId, ManualClock, Replica, Store, StoreConfig};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver as Awaited;
@@ -98,6 +99,10 @@ impl Links for TestLinks {
 
     fn unreachable_ms(&self, member: MemberId) -> Option<u64> {
         self.receiver(member).is_err().then_some(0)
+    }
+
+    fn run_calls(&self, leader: &dyn Leader, calls: &[&[u8]]) -> Option<Ran> {
+        Some(super::calls::run(self.receiver(self.from).ok()?.store(), leader, calls))
     }
 
     fn members_changed(&self, members: &[Member]) {

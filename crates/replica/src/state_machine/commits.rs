@@ -70,6 +70,36 @@ impl StateMachine {
         self.commit_with_receipt(to.store, &commit)
     }
 
+    /// Applies the effects of an entry's calls. The inner error, which only damage can cause, is the result of each call.
+    pub(super) fn commit_effects(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        head: &ProposalHead,
+        effects: Commit<'_>,
+    ) -> Result<Result<(), StoreError>, StoreError> {
+        debug_assert_eq!(
+            index,
+            head.made_at + 1,
+            "an entry separates calls from the state that they have read"
+        );
+        debug_assert!(
+            effects
+                .ops
+                .iter()
+                .all(|op| op.op.key().is_some_and(|key| !self.transactions.is_locked(op.table, key))),
+            "a call writes a locked row"
+        );
+        let applied = self.commit(to, index, head, effects, false);
+        to.store.check_trees()?;
+        debug_assert!(
+            self.quarantine.is_active()
+                || applied.as_ref().is_ok_and(|of| of.outcomes.iter().all(Result::is_ok)),
+            "the writes of calls succeed as they did on the leader: {applied:?}"
+        );
+        Ok(applied.map(drop))
+    }
+
     /// Applies a commit, and keeps a receipt for each [`Check::Request`].
     pub(super) fn commit_with_receipt(
         &mut self,

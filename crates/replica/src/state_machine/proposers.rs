@@ -1,7 +1,7 @@
 //! Numbers the proposals of each member, so that each is applied once, and in order.
 
 use super::StateMachine;
-use crate::entry::ProposalHead;
+use crate::entry::{Proposal, ProposalHead, Proposer};
 use crate::members::MemberId;
 
 impl StateMachine {
@@ -18,19 +18,23 @@ impl StateMachine {
     /// Whether this is the proposer's next proposal. If so, marks it as applied.
     pub(super) fn is_next(&mut self, proposal: &ProposalHead) -> bool {
         let member = proposal.proposer.member;
-        if self.has_forgotten_members && self.was_removed(member) && !self.applied.contains_key(&member) {
-            // It may have been applied before.
-            return false;
-        }
-        let last = self.applied.entry(member).or_default();
-        if last.0 < proposal.proposer.start {
-            *last = (proposal.proposer.start, 0);
-        }
-        let is_next = *last == (proposal.proposer.start, proposal.number.wrapping_sub(1));
-        if is_next {
-            last.1 = proposal.number;
-        }
-        is_next
+        !self.is_forgotten(member)
+            && advance(self.applied.entry(member).or_default(), proposal.proposer, proposal.number)
+    }
+
+    /// For each proposal, whether it would be applied if these were the next entry.
+    pub(crate) fn would_apply(&self, proposals: &[Proposal]) -> Vec<bool> {
+        let mut applied = self.applied.clone();
+        let is_next = |&Proposal { proposer, number, .. }: &Proposal| {
+            !self.is_forgotten(proposer.member)
+                && advance(applied.entry(proposer.member).or_default(), proposer, number)
+        };
+        proposals.iter().map(is_next).collect()
+    }
+
+    /// Whether it is unknown which proposals of a removed member have been applied.
+    fn is_forgotten(&self, member: MemberId) -> bool {
+        self.has_forgotten_members && self.was_removed(member) && !self.applied.contains_key(&member)
     }
 
     /// The number of removed members whose proposal numbers are still stored, or a little less.
@@ -45,12 +49,23 @@ impl StateMachine {
     }
 }
 
+/// Advances a member's `last` start and proposal number, and returns whether the proposal is the next.
+fn advance(last: &mut (u64, u64), Proposer { start, .. }: Proposer, number: u64) -> bool {
+    if last.0 < start {
+        *last = (start, 0);
+    }
+    let is_next = *last == (start, number.wrapping_sub(1));
+    if is_next {
+        last.1 = number;
+    }
+    is_next
+}
+
 #[cfg(test)]
 mod tests {
     use mnemon_store::GroupId;
 
     use super::*;
-    use crate::entry::Proposer;
     use crate::members::Member;
 
     #[test]

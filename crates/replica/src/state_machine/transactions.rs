@@ -66,6 +66,12 @@ impl Transactions {
         !self.holders.is_empty()
     }
 
+    /// Whether a transaction holds any lock on a row.
+    pub(crate) fn is_locked(&self, table: TableId, key: &[u8]) -> bool {
+        self.has_locks()
+            && self.locks.conflict(&Claims::from_iter([Claim::new(table, Some(key), true)])).is_some()
+    }
+
     pub(crate) fn is_prepared(&self, id: TransactionId) -> bool {
         self.holders.get(&id).is_some_and(|holder| holder.prepared.is_some())
     }
@@ -151,7 +157,7 @@ impl Transactions {
         !self.is_prepared(id) && self.release(id).is_some()
     }
 
-    pub(super) fn is_aborted(&self, id: TransactionId) -> bool {
+    pub(crate) fn is_aborted(&self, id: TransactionId) -> bool {
         self.aborted.iter().any(|last| last.coordinator == id.coordinator && id <= *last)
     }
 

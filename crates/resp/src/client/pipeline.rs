@@ -76,7 +76,7 @@ impl Pipeline {
         command: &'static Command,
         args: Args<'_>,
     ) -> Execution {
-        if matches!(command.run, Run::Script(_))
+        if (matches!(command.run, Run::Script(_)) || command.has(flag::SHORT_UPDATE))
             && let Some(execution) = self.begin_stretch(executor, command, args)
         {
             return execution;

@@ -70,6 +70,9 @@ pub(crate) mod flag {
     pub(crate) const CONSTANT_COST: u32 = 1 << 15;
     /// The command is recorded in the audit log; for `EXEC`, those of its commands that are. `COMMAND` does not list this flag.
     pub(crate) const AUDITED: u32 = 1 << 18;
+    /// The command reads before it writes, and its cost does not depend on the size of its values. In a pipeline, it can
+    /// therefore share a [sequence](crate::script::sequence). `COMMAND` does not list this flag.
+    pub(crate) const SHORT_UPDATE: u32 = 1 << 19;
 }
 
 /// A command's family, which determines its source file, group and category.

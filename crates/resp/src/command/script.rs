@@ -15,7 +15,6 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::script::CachedScript;
 use crate::script::run::{Work, refused};
-use crate::script::sequence::is_sequence;
 use crate::script::sharing::Change;
 use crate::script::used_keys::key_count_text;
 
@@ -86,9 +85,8 @@ pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
 
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`
 pub(super) fn eval(executor: &mut Executor, args: Args<'_>) -> Execution {
-    match parse_script_call(&executor.host, args) {
-        Ok(call) => executor.run_steps(Work::Script(call), args),
-        Err(_) if is_sequence(args) => executor.run_steps(Work::Sequence, args),
+    match Work::of_script(&executor.host, args) {
+        Ok(work) => executor.run_steps(work, args),
         Err(refusal) => Execution::Done(refusal),
     }
 }

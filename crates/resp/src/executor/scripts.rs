@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use mnemon_table::Table;
 
-use super::batching::Batchable;
 use super::{Execution, Executor, Origin, TrackedCall};
 use crate::answer::Answer;
 use crate::command::Command;
@@ -13,6 +12,7 @@ use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
 use crate::routing::Caller;
+use crate::script::call::Trial;
 use crate::script::run::{Run, Work};
 use crate::users::User;
 
@@ -109,20 +109,17 @@ impl Executor {
             return Execution::Done(error_reply::from_table_error(&refused));
         }
         self.touched = true;
-        let mut batchable = Batchable::of(self, args, |command| work.may_write(command));
-        if let Some(batchable) = batchable.take_if(|batchable| batchable.belongs_elsewhere(self)) {
-            return Execution::Later(batchable.run_elsewhere(self, work));
+        let may_call = Trial::begin(&self.host, &self.database, args).is_some();
+        if may_call && work.is_call(&self.host, args) {
+            return Execution::Later(self.run_of(work).start_on_leader(args));
         }
         if !self.database.answers_at_once()
             && let Some(behind) = self.freshness.catch_up(&self.database)
         {
             return behind;
         }
-        if let Some(batchable) = batchable {
-            return Execution::Later(batchable.run_here(self, work));
-        }
         let now_ms = self.cached_clock.now_ms(&self.database);
-        match self.run_of(work).start(args, now_ms) {
+        match self.run_of(work).start(args, now_ms, may_call) {
             Ok(answer) => Execution::Done(answer),
             Err(answering) => Execution::Later(answering),
         }

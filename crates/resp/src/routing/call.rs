@@ -139,8 +139,7 @@ impl Call for CommandCall {
             {
                 let answer = self.send(&peer, &address, Some(&message)).await?;
                 // A tracked call cannot commit in another group, as a script may need to after `SELECT`.
-                let can_run_here = self.needs_first_replica && self.has_steps();
-                if !is_cross_group(&answer) || self.needs_coordinator(&answer) || can_run_here {
+                if !is_cross_group(&answer) || self.needs_coordinator(&answer) {
                     return Some(answer);
                 }
             }

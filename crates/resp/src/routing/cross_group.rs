@@ -3,6 +3,7 @@
 //! They run on this node, in a [`Workspace`] over fetched rows, and then commit atomically in all groups.
 
 mod batch;
+mod conflicts;
 pub(super) mod forwarding;
 
 use std::borrow::Cow;
@@ -29,6 +30,7 @@ use crate::script::fetching::{Interruption, WHOLE_TABLE};
 use crate::script::pending_commit::PendingCommit;
 use crate::script::run::{MAX_RUN_TIME, refused};
 use crate::script::workspace::{Messages, Workspace};
+pub(crate) use conflicts::Conflicts;
 
 /// The number of commands above which a transaction runs on a blocking thread.
 const MAX_INLINE_COMMANDS: usize = 256;
@@ -137,8 +139,10 @@ impl Retried for Together<'_> {
         let stop = ended.as_ref().err().map(Rejection::stop);
         self.has_conflicted |= matches!(stop, Some(Stop::Again(Again::Conflict(_))));
         // The wait for locks may outlast the memory of a conflict, so the last attempt renews it.
-        if let Some(keys) = self.footprint.filter(|_| self.has_conflicted) {
-            self.all[0].caller.host.batches.record_conflict(keys);
+        if let Some(place) =
+            self.footprint.filter(|_| self.has_conflicted).and_then(|keys| keys.places().next())
+        {
+            self.all[0].caller.host.conflicts.record(place);
         }
         let is_forwarded = self.all.iter().any(|transaction| transaction.tracked.is_some());
         if is_forwarded

@@ -1,5 +1,5 @@
 //! Lets consecutive commands of a pipeline share round trips and commits: simple commands on a remote table or on
-//! strong partitions, and scripts on the same keys of a replicated database.
+//! strong partitions, and scripts and [short updates](flag::SHORT_UPDATE) on a replicated database.
 //!
 //! Such a *stretch* is divided into batches, each with reads, writes or scripts for one group (`pipeline/batch.rs`).
 //!
@@ -33,8 +33,8 @@ use batch::{Batch, Kind, lost_reply};
 
 /// The size of the requests after which a stretch takes no further command.
 const STRETCH_BYTES: usize = 256 << 10;
-/// The most scripts in a stretch. They count as one in a lane, and delay the scripts of other clients.
-const SCRIPTS_MAX: usize = 16;
+/// The most scripts in a stretch. They run as one, and delay the scripts of other clients.
+const SCRIPTS_MAX: usize = 32;
 
 /// The commands on partitions that take effect in the order in which they were sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,8 @@ impl std::fmt::Debug for Stretch {
 enum Scope {
     Partitions(Order),
     Table(Address),
-    Scripts(Footprint),
+    /// Scripts on these keys or, on an unpartitioned database, scripts and short updates on any.
+    Scripts(Option<Footprint>),
 }
 
 /// The partition of a command's keys, and the Raft group that has it.
@@ -139,11 +140,22 @@ impl Scope {
     /// The scope of a script, or of a command on an unpartitioned table. Returns `None` if it must travel alone.
     fn of(Caller { host, database, .. }: &Caller, command: &Command, args: Args<'_>) -> Option<Self> {
         let directory = host.catalog.directory();
-        if matches!(command.run, Run::Script(_)) {
-            let is_known = command.name == "eval" || host.scripts.find(arg(args, 1)).is_some();
-            let is_shared = directory.is_transactional(&format!("db{database}"));
-            let fits = command.may_write() && args.extent() <= BATCHED_BYTES_MAX && is_known && is_shared;
-            return Footprint::of(command, args, *database).filter(|_| fits).map(Self::Scripts);
+        let is_script = matches!(command.run, Run::Script(_));
+        if is_script || command.has(flag::SHORT_UPDATE) {
+            let (catalog, name) = (&host.catalog, format!("db{database}"));
+            let takes_any =
+                catalog.partitioned(*database).is_none() && !catalog.router().may_have_older_nodes();
+            let may_share = if is_script {
+                command.name == "eval" || host.scripts.find(arg(args, 1)).is_some()
+            } else {
+                // The elements of a pop could be lost with a reply from another node.
+                takes_any && directory.remote_group(&name).is_none()
+            };
+            let fits = command.may_write()
+                && args.extent() <= BATCHED_BYTES_MAX
+                && directory.is_transactional(&name);
+            let keys = Footprint::of(command, args, *database).filter(|_| may_share && fits)?;
+            return Some(Self::Scripts((!takes_any).then_some(keys)));
         }
         let [table] = tables_to_reach(command, args, *database).try_into().ok()?;
         let to = Destination::whole(table);
@@ -187,7 +199,8 @@ impl Stretch {
         !self.is_full()
             && match (&self.scope, Scope::of(&self.caller, command, args)) {
                 (Scope::Table(own), Some(Scope::Table(table))) => *own == table,
-                (Scope::Scripts(own), Some(Scope::Scripts(keys))) => own.overlaps(&keys),
+                (Scope::Scripts(Some(own)), Some(Scope::Scripts(Some(keys)))) => own.overlaps(&keys),
+                (Scope::Scripts(None), Some(Scope::Scripts(None))) => true,
                 _ => false,
             }
     }

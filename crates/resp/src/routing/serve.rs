@@ -41,10 +41,10 @@ impl Host {
             }
             let calls = wire::decode_calls(&self, protocol, request)?;
             let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
-                let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;
+                let served = self.catalog.router().limit_wait(self.run_forwarded(&calls)).await;
                 served.unwrap_or_else(|cause| calls.iter().map(|_| Some(Answer::refused(&cause))).collect())
             } else {
-                self.run_calls(&calls).await
+                self.run_forwarded(&calls).await
             };
             let (mut message, mut scratch) = (Vec::new(), Vec::new());
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
@@ -75,7 +75,7 @@ impl Host {
     }
 
     /// Returns each call's reply, or `None` if this node has no replica for it.
-    async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, GroupId)]) -> Vec<Option<Answer>> {
+    async fn run_forwarded(self: &Arc<Self>, calls: &[(CommandCall, GroupId)]) -> Vec<Option<Answer>> {
         // The calls arrived together, so they can share an executor and its read barriers.
         let mut executor = Executor::new(self, 0, Version::default());
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());

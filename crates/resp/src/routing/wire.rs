@@ -37,9 +37,24 @@ struct CallImage<A, C> {
     database: usize,
     is_resp3: bool,
     only_reads: bool,
-    /// The user's grants, or `None` if everything is allowed.
-    grants: Option<Vec<GrantImage>>,
+    user: UserImage,
     commands: C,
+}
+
+/// A user's grants, or `None` if everything is allowed.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct UserImage(Option<Vec<GrantImage>>);
+
+impl UserImage {
+    pub(crate) fn of(user: &User) -> Self {
+        Self(user.rights().as_deref().map(encode_rights))
+    }
+
+    pub(crate) fn into_user(self, host: &Host) -> Arc<User> {
+        let restricted = |grants| Arc::new(User::of_other_node(decode_rights(grants)));
+        self.0.map_or_else(|| host.users.default_user(), restricted)
+    }
 }
 
 /// Read, write and the patterns of tables. An entry with neither right has the patterns of the user's channels.
@@ -100,7 +115,7 @@ pub(super) fn append_call(
         database: caller.database,
         is_resp3: caller.version == Version::Resp3,
         only_reads,
-        grants: caller.user.rights().as_deref().map(encode_rights),
+        user: UserImage::of(&caller.user),
         commands,
     };
     append(message, &image);
@@ -117,15 +132,12 @@ pub(super) fn decode_calls(
         Protocol::CommandsWithHeader => postcard::take_from_bytes(message).ok()?,
         _ => (Header::default(), message),
     };
-    let (mut calls, default_user) = (Vec::new(), host.users.default_user());
+    let mut calls = Vec::new();
     while !message.is_empty() {
         let image: CallImage<Address, Vec<ArgsBuf>>;
         (image, message) = postcard::take_from_bytes(message).ok()?;
-        let CallImage { address, database, is_resp3, only_reads, grants, commands } = image;
-        let user = match grants {
-            Some(grants) => Arc::new(User::of_other_node(decode_rights(grants))),
-            None => default_user.clone(),
-        };
+        let CallImage { address, database, is_resp3, only_reads, user, commands } = image;
+        let user = user.into_user(host);
         let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };
         let database = Some(database).filter(|database| *database < DATABASES)?;
         let caller = Caller { host: host.clone(), user, database, version, speaks_cluster };
@@ -140,7 +152,7 @@ pub(super) fn decode_calls(
 }
 
 /// Appends the result of a call. `None` means that this node has no replica. `scratch` is overwritten.
-pub(super) fn append_reply(
+pub(crate) fn append_reply(
     message: &mut Vec<u8>,
     answer: Option<&Answer>,
     version: Version,
@@ -162,7 +174,7 @@ pub(super) fn append_reply(
 }
 
 /// Takes the next reply from a message. If it is malformed, the outcome is unknown.
-pub(super) fn take_reply(message: &mut &[u8]) -> Option<Answer> {
+pub(crate) fn take_reply(message: &mut &[u8]) -> Option<Answer> {
     let Ok((image, rest)) = postcard::take_from_bytes::<ReplyImage<'_>>(message) else {
         let text = "OUTCOMEUNKNOWN the command was forwarded to another node, which sent a malformed reply; \
             check whether the command was applied before retrying";

@@ -11,13 +11,15 @@ use mnemon_store::CommitResult;
 use mnemon_table::{Committing, Rejection, Retried, Stop as Stopped, TableError, Turn, retry};
 use smallvec::SmallVec;
 
+use super::call::{Observation, Trial};
 use super::pending_commit::PendingCommit;
+use super::sequence::is_sequence;
 use super::used_keys::{self, UsedKeys};
-use super::workspace::{Messages, Workspace};
+use super::workspace::{Messages, NOT_ALLOWED, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
-use crate::command::script::ScriptCall;
-use crate::command::{Command, find, flag};
+use crate::command::script::{ScriptCall, parse_script_call};
+use crate::command::{Run as CommandRun, find};
 use crate::executor::{PendingReply, ScriptContext};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
@@ -26,23 +28,39 @@ use crate::routing::{Routed, run_across_groups};
 /// Maximum run time of a script.
 pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);
 /// Maximum run time on an I/O thread. A script that takes longer restarts on a blocking thread.
-pub(super) const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
+const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
 
 /// A script, or a built-in command such as `SORT`, that reads and writes in several steps.
 pub(crate) enum Work {
     Script(ScriptCall),
-    /// The scripts of a [sequence](super::sequence).
+    /// The commands of a [sequence](super::sequence).
     Sequence,
     /// A built-in command.
     Steps(fn(&mut Workspace<'_>, Args<'_>) -> Answer),
 }
 
 impl Work {
-    pub(crate) fn may_write(&self, command: &Command) -> bool {
-        match self {
-            Self::Script(call) => call.may_write && call.known.script.writes(),
-            Self::Sequence => true,
-            Self::Steps(_) => command.has(flag::WRITE),
+    /// A command whose plan reads before it writes.
+    pub(crate) const PLANNED: Self = Self::Steps(|workspace, args| workspace.run_planned(args));
+
+    /// The work of `EVAL` and its variants.
+    ///
+    /// # Errors
+    /// Returns the error reply for the client.
+    pub(crate) fn of_script(host: &Host, args: Args<'_>) -> Result<Self, Answer> {
+        match parse_script_call(host, args) {
+            Err(_) if is_sequence(args) => Ok(Self::Sequence),
+            parsed => parsed.map(Self::Script),
+        }
+    }
+
+    /// The work of a command that another node has admitted.
+    pub(super) fn of(host: &Host, args: Args<'_>) -> Result<Self, Answer> {
+        match find(args.name()).filter(|command| command.takes(args.len())).map(|command| &command.run) {
+            Some(CommandRun::Script(_)) => Self::of_script(host, args),
+            Some(CommandRun::Stepwise(steps)) => Ok(Self::Steps(*steps)),
+            Some(CommandRun::Data(_)) => Ok(Self::PLANNED),
+            _ => Err(NOT_ALLOWED),
         }
     }
 }
@@ -62,6 +80,8 @@ pub(crate) enum Tried {
     Submitted(Committing, Answer, Messages),
     /// The work is too slow for this thread.
     TooLong,
+    /// The work should be a [call](super::call).
+    ForLeader,
 }
 
 impl Tried {
@@ -130,19 +150,30 @@ pub(crate) fn run_in(
 
 impl Run<'_> {
     /// Runs the script or command once, for at most `within`. Unless it has submitted a commit, it leaves the turn.
-    fn attempt(&self, request: Args<'_>, turn: &mut Turn, within: Duration, now_ms: u64) -> Tried {
+    fn attempt(
+        &self,
+        request: Args<'_>,
+        turn: &mut Turn,
+        (within, now_ms): (Duration, u64),
+        may_call: bool,
+    ) -> Tried {
         let commit = PendingCommit::on_replica(std::mem::take(turn), &self.base.database, now_ms);
-        let mut workspace = Workspace::new(&self.host, &self.base, commit);
-        match self.execute(request, &mut workspace, within) {
+        let (mut workspace, trial) =
+            (Workspace::new(&self.host, &self.base, commit), may_call.then(Trial::restart));
+        let ended = match self.execute(request, &mut workspace, within) {
             Continue(answer) => {
-                let submitted = workspace.submit(Vec::new(), || answer.clone());
-                Tried::Submitted(submitted, answer, workspace.take_messages())
+                let observation = trial.map(|trial| workspace.observe(trial));
+                observation.inspect(|observation| self.record(request, *observation));
+                if !matches!(observation, Some(Observation::SuitsLeader)) {
+                    let submitted = workspace.submit(Vec::new(), || answer.clone());
+                    return Tried::Submitted(submitted, answer, workspace.take_messages());
+                }
+                Tried::ForLeader
             }
-            Break(ended) => {
-                *turn = workspace.into_commit().attempt.into_turn();
-                ended
-            }
-        }
+            Break(ended) => ended,
+        };
+        *turn = workspace.into_commit().attempt.into_turn();
+        ended
     }
 
     /// Returns the reply that holds if the workspace commits. Otherwise the attempt has ended, and must not commit.
@@ -173,11 +204,11 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn into_owned(self) -> Run<'static> {
+    fn into_owned(self) -> Run<'static> {
         Run { host: Cow::Owned(self.host.into_owned()), base: self.base.into_owned(), work: self.work }
     }
 
-    pub(super) fn is_long(&self) -> bool {
+    fn is_long(&self) -> bool {
         match &self.work {
             Work::Script(call) => call.known.is_long.load(Ordering::Relaxed),
             Work::Sequence => true,
@@ -186,8 +217,13 @@ impl Run<'_> {
     }
 
     /// Runs the script on this thread if it is quick, and on a blocking thread otherwise.
-    pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, PendingReply> {
-        let quick = || self.attempt(request, &mut Turn::default(), MAX_INLINE_RUN_TIME, now_ms);
+    pub(crate) fn start(
+        self,
+        request: Args<'_>,
+        now_ms: u64,
+        may_call: bool,
+    ) -> Result<Answer, PendingReply> {
+        let quick = || self.attempt(request, &mut Turn::default(), (MAX_INLINE_RUN_TIME, now_ms), may_call);
         match if self.is_long() { Tried::TooLong } else { quick() } {
             Tried::Answered(answer) => Ok(answer),
             Tried::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
@@ -197,8 +233,13 @@ impl Run<'_> {
             Tried::Submitted(CommitResult::Ready(Err(rejection)), ..) if is_final(&rejection) => {
                 Ok(Answer::refused(&rejection.into_error()))
             }
-            first => Err(Box::pin(self.into_owned().finish(request.to_buf(), first))),
+            first => Err(Box::pin(self.into_owned().finish(request.to_buf(), first, may_call))),
         }
+    }
+
+    /// Sends the work to the leader without running it here.
+    pub(crate) fn start_on_leader(self, request: Args<'_>) -> PendingReply {
+        Box::pin(self.into_owned().finish(request.to_buf(), Tried::ForLeader, false))
     }
 }
 
@@ -212,9 +253,10 @@ fn is_final(rejection: &Rejection) -> bool {
 
 impl Run<'static> {
     /// Continues after the `first` attempt, until the script completes.
-    pub(super) async fn finish(self, request: ArgsBuf, first: Tried) -> Answer {
+    async fn finish(self, request: ArgsBuf, first: Tried, may_call: bool) -> Answer {
         let host = Arc::clone(&self.host);
-        let running = Running { call: Arc::new((self, request)), first: Some(first), needs_thread: false };
+        let running =
+            Running { call: Arc::new((self, request)), first: Some(first), needs_thread: false, may_call };
         retry(&host.catalog, Turn::default(), running).await.unwrap_or_else(|cause| Answer::refused(&cause))
     }
 
@@ -238,6 +280,8 @@ struct Running {
     call: Arc<(Run<'static>, ArgsBuf)>,
     first: Option<Tried>,
     needs_thread: bool,
+    /// Whether the next run decides if the work becomes a call.
+    may_call: bool,
 }
 
 impl Retried for Running {
@@ -245,26 +289,37 @@ impl Retried for Running {
 
     async fn attempt(&mut self, mut turn: Turn) -> Result<Answer, Rejection> {
         let (run, request) = &*self.call;
-        let mut tried = match self.first.take() {
-            Some(first) => first,
-            None if self.needs_thread => Tried::TooLong,
-            None => {
-                run.attempt(request.as_args(), &mut turn, MAX_INLINE_RUN_TIME, run.base.database.now_ms())
-            }
-        };
-        if matches!(tried, Tried::TooLong) {
-            self.needs_thread = true;
-            let call = self.call.clone();
-            let attempt = move |mut turn| {
-                let (run, request) = &*call;
-                run.attempt(request.as_args(), &mut turn, MAX_RUN_TIME, run.base.database.now_ms())
+        let (mut is_trial, mut tried) = (std::mem::take(&mut self.may_call), self.first.take());
+        let (submitted, answer, messages) = loop {
+            tried = match tried {
+                Some(Tried::Answered(answer)) => return Ok(answer),
+                Some(Tried::Submitted(submitted, answer, messages)) => break (submitted, answer, messages),
+                Some(Tried::ForLeader) => {
+                    is_trial = false;
+                    match run.on_leader(request.as_args()).await {
+                        None => run.base.database.caught_up().await.err().map(Tried::failed),
+                        ended => ended,
+                    }
+                }
+                None if !self.needs_thread => {
+                    let time = (MAX_INLINE_RUN_TIME, run.base.database.now_ms());
+                    Some(run.attempt(request.as_args(), &mut turn, time, false))
+                }
+                None | Some(Tried::TooLong) => {
+                    self.needs_thread = true;
+                    let call = self.call.clone();
+                    let attempt = move |mut turn| {
+                        let (run, request) = &*call;
+                        run.attempt(
+                            request.as_args(),
+                            &mut turn,
+                            (MAX_RUN_TIME, run.base.database.now_ms()),
+                            is_trial,
+                        )
+                    };
+                    Some(on_script_thread(&run.host, std::mem::take(&mut turn), attempt).await?)
+                }
             };
-            tried = on_script_thread(&run.host, turn, attempt).await?;
-        }
-        let (submitted, answer, messages) = match tried {
-            Tried::Answered(answer) => return Ok(answer),
-            Tried::Submitted(submitted, answer, messages) => (submitted, answer, messages),
-            Tried::TooLong => unreachable!("a script thread stops a script instead"),
         };
         match submitted.await {
             Ok(_) => messages.publish(&run.host),

@@ -13,8 +13,11 @@ use mnemon_store::memory::Reservation;
 use mnemon_store::{Check, CommitResult, KeyEvent, Op, Row};
 use mnemon_table::diagnostics::PendingAudit;
 use mnemon_table::{Committing, Rejection, Table, TableError};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 use tokio::runtime::Handle;
 
+use super::call::{BYTES_MAX, Observation, Trial};
 use super::pending_commit::{PendingCommit, PlanRunner};
 use super::run::{MAX_RUN_TIME, refused, run_in};
 use super::used_keys::UsedKeys;
@@ -57,7 +60,7 @@ pub(crate) struct Workspace<'h> {
     /// The number of writes that `commit` had from other workspaces.
     earlier_writes: usize,
     /// Messages to publish once the commit succeeds.
-    messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
+    messages: Messages,
     /// The keys of the running script, if its caller has asked for them.
     pub(super) used_keys: Option<Box<UsedKeys>>,
     /// The protocol version of the current command's reply.
@@ -72,10 +75,14 @@ pub(crate) struct Workspace<'h> {
     /// Whether the commands come from a script, in which some are not allowed.
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
-    /// Whether slow work would delay other clients, as on an I/O thread or in a batch.
+    /// Whether slow work would delay other clients, as on an I/O thread or a leader.
     pub(crate) must_be_quick: bool,
     /// Whether a command or script must run again, on its own thread and without others.
     pub(crate) is_too_slow: bool,
+    /// Whether the commands are a [call](super::call).
+    pub(super) is_on_leader: bool,
+    /// Whether a command concerns the node or a whole database, which rules out a call.
+    has_keyless_command: bool,
 }
 
 impl<'h> Workspace<'h> {
@@ -89,7 +96,7 @@ impl<'h> Workspace<'h> {
             base,
             database: Cow::Borrowed(&base.database),
             executor: None,
-            messages: Vec::new(),
+            messages: Messages::default(),
             used_keys: None,
             version: base.version,
             bytes: 0,
@@ -99,6 +106,8 @@ impl<'h> Workspace<'h> {
             may_write: true,
             must_be_quick: false,
             is_too_slow: false,
+            is_on_leader: false,
+            has_keyless_command: false,
         }
     }
 
@@ -182,6 +191,12 @@ impl<'h> Workspace<'h> {
                     return Answer::error("ERR Wrong number of args calling Redis command from script");
                 }
                 Some(_) => {}
+            }
+        }
+        if !command.has_keys() && !matches!(command.name, "time" | "ping" | "publish" | "spublish") {
+            self.has_keyless_command = true;
+            if self.is_on_leader {
+                return NOT_ALLOWED;
             }
         }
         self.forbidden(command, args).unwrap_or_else(|| {
@@ -284,8 +299,10 @@ impl<'h> Workspace<'h> {
                 answer
             }
             Run::Host(_) if matches!(command.name, "publish" | "spublish") => {
-                let kind = if command.name == "publish" { Kind::Channel } else { Kind::Shard };
-                self.messages.push((kind, arg(args, 1).to_vec(), arg(args, 2).to_vec()));
+                let (channel, text) = (ByteBuf::from(arg(args, 1)), ByteBuf::from(arg(args, 2)));
+                let message = Message { is_shard: command.name == "spublish", channel, text };
+                let kind = message.kind();
+                self.messages.0.push(message);
                 Answer::Int(
                     i64::try_from(self.host.channels().receivers_on_all_nodes(kind, arg(args, 1)))
                         .unwrap_or(i64::MAX),
@@ -381,6 +398,26 @@ impl<'h> Workspace<'h> {
     /// Whether there is anything to commit.
     pub(crate) fn has_written(&self) -> bool {
         self.commit.attempt.ops().len() > self.earlier_writes
+    }
+
+    /// Whether the commands have only used keys that are within reach.
+    pub(super) fn is_confined(&self) -> bool {
+        !self.has_keyless_command && self.commit.out_of_reach.is_none() && self.commit.unavailable.is_none()
+    }
+
+    /// Whether the result depends on a commit, and the leader could produce it instead.
+    pub(super) fn observe(&self, trial: Trial) -> Observation {
+        let attempt = &self.commit.attempt;
+        if !attempt.needs_commit() {
+            Observation::NoWrite
+        } else if self.is_confined()
+            && self.bytes <= BYTES_MAX
+            && trial.suits_leader(attempt, &self.base.database)
+        {
+            Observation::SuitsLeader
+        } else {
+            Observation::Unfit
+        }
     }
 
     pub(super) fn written_bytes(&self) -> usize {
@@ -490,13 +527,26 @@ impl<'h> Workspace<'h> {
 
     /// Takes the messages to publish once the commit succeeds.
     pub(crate) fn take_messages(&mut self) -> Messages {
-        Messages(std::mem::take(&mut self.messages))
+        std::mem::take(&mut self.messages)
     }
 }
 
 /// Messages that wait for a commit.
-#[derive(Default)]
-pub(crate) struct Messages(Vec<(Kind, Vec<u8>, Vec<u8>)>);
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Messages(Vec<Message>);
+
+#[derive(Serialize, Deserialize)]
+struct Message {
+    is_shard: bool,
+    channel: ByteBuf,
+    text: ByteBuf,
+}
+
+impl Message {
+    fn kind(&self) -> Kind {
+        if self.is_shard { Kind::Shard } else { Kind::Channel }
+    }
+}
 
 impl Messages {
     pub(crate) fn is_empty(&self) -> bool {
@@ -504,8 +554,8 @@ impl Messages {
     }
 
     pub(crate) fn publish(self, host: &Host) {
-        for (kind, channel, text) in self.0 {
-            host.channels().publish(kind, &channel, &text);
+        for message in self.0 {
+            host.channels().publish(message.kind(), &message.channel, &message.text);
         }
     }
 }

@@ -40,6 +40,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     until_redundant(cluster).await;
     sleep(BALANCING).await;
     check_commands(cluster).await;
+    check_calls(cluster).await;
     check_transfers(cluster).await;
     check_syncs(cluster).await;
     check_contention(cluster).await;
@@ -90,6 +91,41 @@ async fn check_commands(cluster: &Rc<Cluster>) {
         };
         assert_eq!(warm_round_trips(cluster, pipeline).await, expected, "{what}");
     }
+}
+
+/// Commands that read before they write cost as much as plain writes, however many clients use their keys.
+async fn check_calls(cluster: &Rc<Cluster>) {
+    const CLIENTS: usize = 12;
+    const ROUNDS: usize = 10;
+    const SCRIPT: &str =
+        "EVAL return(redis.call('SET',KEYS[1],(redis.call('GET',KEYS[1])or(0))+1,'GET')) 1 n";
+    let leader = leader_of(cluster, "db4").await;
+    let follower = (leader + 1) % cluster.nodes.len();
+    let sketches = Vec::from_iter((0..16).map(|key| format!("PFADD sketch{key} element")));
+    for (what, node, commands, expected) in [
+        ("a script on its leader", leader, vec![SCRIPT.to_owned()], 1),
+        ("a script on a follower", follower, vec![SCRIPT.to_owned()], 2),
+        ("16 scripts on a follower", follower, vec![SCRIPT.to_owned(); 16], 2),
+        ("16 PFADDs on a follower", follower, sketches, 2),
+    ] {
+        let mut client = Client::new(cluster, node, Some("4"));
+        let pipeline = async || {
+            client.pipeline(&commands).await.into_iter().for_each(|reply| drop(reply.expect(HEALTHY)))
+        };
+        assert_eq!(warm_round_trips(cluster, pipeline).await, expected, "{what}");
+    }
+    let count = async || text(&Client::new(cluster, leader, Some("4")).call("GET n").await.expect(HEALTHY));
+    let before: usize = count().await.and_then(|count| count.parse().ok()).expect(HEALTHY);
+    let increment = async |number: usize| {
+        let mut client = Client::new(cluster, number % cluster.nodes.len(), Some("4"));
+        for _ in 0..ROUNDS {
+            client.call(SCRIPT).await.expect(HEALTHY);
+        }
+    };
+    let counted = round_trips(cluster, async { drop(join_all((0..CLIENTS).map(increment)).await) }).await;
+    // A follower's call also waits for the entry in flight.
+    assert!(counted <= 3 * ROUNDS as u64 + 2, "{ROUNDS} contended scripts took {counted} round trips");
+    assert_eq!(count().await, Some((before + CLIENTS * ROUNDS).to_string()));
 }
 
 async fn transfer(cluster: &Cluster, node: usize, table: &str, from: i64) {

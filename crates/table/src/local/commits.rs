@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::call::CallResult;
 use mnemon_store::receipts::{Receipt, RequestId};
 use mnemon_store::{Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, Unsynced, When};
 use mnemon_term::RecordRef;
@@ -92,6 +93,17 @@ impl LocalTable {
                 Submitted::Done(answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error)))
             }
         })
+    }
+
+    /// Has the group's leader run a [call](mnemon_store::call) on this table. If that leaves the table over its limits,
+    /// evicts rows as after a write to `key`.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `OutcomeUnknown`.
+    pub async fn call(&self, request: &[u8], key: &[u8]) -> Result<CallResult, TableError> {
+        let result = self.replica().call(request).await.map_err(|error| self.explain(error))?;
+        self.evict_if_over_limit(Some(key));
+        Ok(result)
     }
 
     /// The receipt of a request that this table's replica has applied.

@@ -19,6 +19,11 @@ impl LocalTable {
         self.store().read(self.copy(), key).map_err(|refused| self.explain(refused))
     }
 
+    /// Like [`get`](Self::get), but rows and fields expire by the given time.
+    pub(crate) fn get_at_time(&self, key: &[u8], time_ms: u64) -> Result<Option<Row>, TableError> {
+        self.store().read_at_time(self.copy(), key, time_ms).map_err(|refused| self.explain(refused))
+    }
+
     /// Like [`size`](Self::size), but never counts a replica whose rows have left this node.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 //! Invariant: nothing is written before `committing.rs` submits the commit, and that commit checks every stored row on
 //! which the attempt's results depend.
 
+mod calls;
 mod commands;
 mod committing;
 mod fetching;
@@ -24,6 +25,7 @@ use crate::error::TableError;
 use commands::Commands;
 use records::Savepoint;
 
+pub use calls::CallStart;
 pub use committing::Committing;
 pub use fetching::Effects;
 pub(super) use records::Records;
@@ -93,6 +95,15 @@ impl<'a> Attempt<'a> {
     #[must_use]
     pub fn has_ops(&self) -> bool {
         !self.ops.is_empty() || self.has_final_rows && self.overlay.writes().next().is_some()
+    }
+
+    /// Whether an attempt of commands on this node's replicas has anything to write or to validate.
+    #[inline]
+    #[must_use]
+    pub fn needs_commit(&self) -> bool {
+        // A single read is consistent without validation.
+        let unchecked = usize::from(!self.replica.may_be_stale);
+        self.has_ops() || !self.replica.listings.is_empty() || self.overlay.checks().count() > unchecked
     }
 
     /// Whether the attempt depends on any stored row.

@@ -1,5 +1,5 @@
-//! Commands that read rows and then decide what to write. On a replicated database, their retries share commits (see
-//! [`batch`](crate::script::batch)).
+//! Commands that read rows and then decide what to write. On a replicated database, the leader makes that decision if it
+//! is short (see [`call`](crate::script::call)).
 
 use std::sync::Arc;
 
@@ -7,15 +7,12 @@ use mnemon_store::{Applied, CommitResult, TableOp};
 use mnemon_table::{Attempt, Catalog, Committing, Rejection, Retried, Stop, Table, TableError, Turn, retry};
 
 use crate::answer::Answer;
-use crate::command::{Command, Decide, DecideAcross, Decision, FinishMany, TableKey, find, flag};
-use crate::executor::batching::Batchable;
+use crate::command::{Decide, DecideAcross, Decision, FinishMany, TableKey, find};
 use crate::executor::{Execution, Executor, TrackedCall};
 use crate::protocol::{Args, ArgsBuf};
 use crate::routing::run_across_groups;
+use crate::script::call::Trial;
 use crate::script::run::Work;
-
-/// A guarded command as the work of a batch.
-const PLANNED: Work = Work::Steps(|workspace, args| workspace.run_planned(args));
 
 /// The function that turns the rows a command has read into its writes or its reply.
 #[derive(Clone, Copy)]
@@ -63,15 +60,13 @@ pub(crate) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey
     keys.into_iter().map(|key| (home.clone(), key.into())).collect()
 }
 
-/// Runs a command once. Returns its commit, or `Err` with the reply if it has nothing to commit.
-fn attempt<'a>(
-    turn: Turn,
-    (catalog, home, tracked): (&Catalog, &Table, Option<TrackedCall>),
-    (decider, places): (Decider, &[TableKey<'a>]),
-    args: Args<'a>,
+/// Ends an attempt on which a command has decided. Returns its commit, or `Err` with the reply if it has nothing to commit.
+fn submit(
+    mut attempt: Attempt<'_>,
+    (catalog, tracked): (&Catalog, Option<TrackedCall>),
+    places: &[TableKey<'_>],
+    decided: Result<Result<FinishMany, Answer>, TableError>,
 ) -> Result<(Committing, FinishMany), Answer> {
-    let mut attempt = Attempt::new(turn);
-    let decided = decider.decide(&mut attempt, (catalog, home), places, args);
     match decided.map_err(|cause| Answer::refused(&cause))? {
         Ok(finish) => {
             Ok((attempt.commit(catalog, Vec::from_iter(tracked.map(TrackedCall::check))).applied(), finish))
@@ -108,38 +103,29 @@ impl Executor {
         decider: Decider,
         args: Args<'_>,
     ) -> Execution {
-        let may_write = |command: &Command| matches!(decider, Decider::Here(_)) && command.has(flag::WRITE);
-        let mut batchable = Batchable::of(self, args, may_write);
-        if let Some(batchable) = batchable.take_if(|batchable| batchable.has_batch(self)) {
-            return Execution::Later(batchable.run_here(self, PLANNED));
-        }
         let (catalog, home, tracked) = (&self.host.catalog, &self.database, self.tracked());
-        let (first, finish) =
-            match attempt(Turn::default(), (catalog, home, tracked), (decider, places), args) {
-                Err(answer) => return Execution::Done(answer),
-                Ok((CommitResult::Ready(Err(rejection)), _))
-                    if matches!(rejection.stop(), Stop::Failed(TableError::CrossGroup(_)))
-                        && self.may_cross_groups()
-                        && let Some(command) = find(args.name()) =>
-                {
-                    return Execution::Later(run_across_groups(self.caller(), command, args));
-                }
-                Ok((CommitResult::Ready(committed), finish)) => match settle(home, args, committed, finish) {
-                    Ok(answer) => return Execution::Done(answer),
-                    Err(conflict) => (CommitResult::Ready(Err(conflict)), finish),
-                },
-                Ok(in_flight) => in_flight,
-            };
-        let (catalog, home, args) = (catalog.clone(), home.clone(), args.to_buf());
-        if let Some(batchable) = batchable {
-            let batched = batchable.run_here(self, PLANNED);
-            return Execution::Later(Box::pin(async move {
-                match settle(&home, args.as_args(), first.await, finish).ok() {
-                    Some(answer) => answer,
-                    None => batched.await,
-                }
-            }));
+        let trial = Trial::begin(&self.host, home, args).filter(|_| matches!(decider, Decider::Here(_)));
+        let mut attempt = Attempt::default();
+        let decided = decider.decide(&mut attempt, (catalog, home), places, args);
+        if attempt.has_ops() && trial.is_some_and(|trial| trial.suits_leader(&attempt, home)) {
+            return Execution::Later(self.run_of(Work::PLANNED).start_on_leader(args));
         }
+        let (first, finish) = match submit(attempt, (catalog, tracked), places, decided) {
+            Err(answer) => return Execution::Done(answer),
+            Ok((CommitResult::Ready(Err(rejection)), _))
+                if matches!(rejection.stop(), Stop::Failed(TableError::CrossGroup(_)))
+                    && self.may_cross_groups()
+                    && let Some(command) = find(args.name()) =>
+            {
+                return Execution::Later(run_across_groups(self.caller(), command, args));
+            }
+            Ok((CommitResult::Ready(committed), finish)) => match settle(home, args, committed, finish) {
+                Ok(answer) => return Execution::Done(answer),
+                Err(conflict) => (CommitResult::Ready(Err(conflict)), finish),
+            },
+            Ok(in_flight) => in_flight,
+        };
+        let (catalog, home, args) = (catalog.clone(), home.clone(), args.to_buf());
         let places = places.iter().map(|(table, key)| (table.clone(), key.to_vec().into())).collect();
         Execution::Later(Box::pin(async move {
             let guarded = Guarded {
@@ -173,12 +159,14 @@ impl Retried for Guarded<'_> {
     async fn attempt(&mut self, turn: Turn) -> Result<Answer, Rejection> {
         let first = self.first.take().map(Ok);
         let again = || {
-            attempt(
-                turn,
-                (self.catalog, &self.home, self.tracked),
-                (self.decider, &self.places),
+            let mut attempt = Attempt::new(turn);
+            let decided = self.decider.decide(
+                &mut attempt,
+                (self.catalog, &self.home),
+                &self.places,
                 self.args.as_args(),
-            )
+            );
+            submit(attempt, (self.catalog, self.tracked), &self.places, decided)
         };
         match first.unwrap_or_else(again) {
             Ok((committing, finish)) => {

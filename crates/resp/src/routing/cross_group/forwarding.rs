@@ -40,7 +40,7 @@ pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footpri
     let (host, commands) = (&transaction.caller.host, &transaction.commands);
     let bytes: usize = commands.iter().map(|(_, args, _)| args.as_args().extent()).sum();
     let may_forward = !host.is_over_memory() && bytes <= REQUEST_BYTES_MAX;
-    let contended = host.batches.contended_place(footprint).filter(|_| may_forward)?;
+    let contended = host.conflicts.contended_place(footprint).filter(|_| may_forward)?;
     let caller = Caller { database: footprint.database(), ..transaction.caller.clone() };
     let mut answer = send(&caller, footprint, commands.iter().map(|(_, args, _)| args.clone())).await?;
     if matches!(answer, Answer::Failed(Failure::NoScript, _))
@@ -55,7 +55,7 @@ pub(super) async fn forward(transaction: &RoutedTransaction, footprint: &Footpri
     }
     let mut answers = elements(&answer, &caller)?.into_iter();
     // This node sees no conflicts while it forwards.
-    host.batches.record_conflict_at(contended);
+    host.conflicts.record(contended);
     if let Some(Reply::Array(groups)) = answers.next().as_ref().map(decoded) {
         let number =
             |group| if let Reply::Int(group) = group { u32::try_from(group).ok().map(GroupId) } else { None };

@@ -26,7 +26,7 @@ pub(super) struct Commands {
     deferred: BTreeMap<TableId, Positions>,
     /// The number of operations that have been applied, or entered in `deferred`.
     taken: usize,
-    time: Time,
+    pub(super) time: Time,
     /// Whether the commit must return the state before it.
     pub(super) needs_before: bool,
 }
@@ -42,6 +42,8 @@ pub(super) enum Time {
     OfCluster(u64),
     /// That of a commit that has already been applied.
     OfReceipt(u64),
+    /// That of the entry that a leader is building. Stored rows expire by it too.
+    OfEntry(u64),
 }
 
 impl Commands {
@@ -53,7 +55,7 @@ impl Commands {
         let group = table.id().slot();
         match self.time {
             Time::OfGroup(known, now_ms) if known == group => now_ms,
-            Time::OfCluster(now_ms) | Time::OfReceipt(now_ms) => now_ms,
+            Time::OfCluster(now_ms) | Time::OfReceipt(now_ms) | Time::OfEntry(now_ms) => now_ms,
             Time::Unread | Time::OfGroup(..) => {
                 let now_ms = table.now_ms();
                 self.time = Time::OfGroup(group, now_ms);
@@ -205,6 +207,9 @@ impl<'a> Attempt<'a> {
         if self.overlay.row(id, key).is_none() {
             let row = match &mut self.groups {
                 Some(groups) => groups.take_row(id, key).ok_or(TableError::Conflict)?,
+                None if let Time::OfEntry(time_ms) = self.commands.time => {
+                    table.local()?.get_at_time(key, time_ms)?
+                }
                 None => self.replica.read_unchecked(table.local()?, key)?,
             };
             self.overlay.load(id, key, row);

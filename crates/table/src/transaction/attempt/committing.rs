@@ -29,14 +29,7 @@ impl Attempt<'_> {
     pub fn commit(&mut self, catalog: &Catalog, further: Vec<Check<'_>>) -> Committing {
         debug_assert!(self.again.is_none(), "an attempt that has conflicted does not commit");
         let (mut turn, id) = (std::mem::take(&mut self.turn), self.commit_id.take());
-        // A single read is consistent without validation.
-        let unchecked = usize::from(!self.replica.may_be_stale);
-        if !self.has_ops()
-            && further.is_empty()
-            && self.groups.is_none()
-            && self.replica.listings.is_empty()
-            && self.overlay.checks().count() <= unchecked
-        {
+        if !self.needs_commit() && further.is_empty() && self.groups.is_none() {
             return CommitResult::Ready(Ok(Applied::default()));
         }
         let groups = self.groups.take();

@@ -1,0 +1,56 @@
+//! An attempt in which a leader runs several [calls](mnemon_store::call). It is never validated, so it reads at exactly
+//! the time of its entry.
+
+use mnemon_store::{Op, TableId, TableOp};
+
+use super::Attempt;
+use super::commands::{Commands, Time};
+
+/// The point in an attempt at which a call begins.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CallStart {
+    entries: usize,
+    ops: usize,
+}
+
+impl Attempt<'_> {
+    /// Starts an attempt for the entry with this time.
+    #[must_use]
+    pub fn on_leader(time_ms: u64) -> Self {
+        Self { commands: Commands::at(Time::OfEntry(time_ms)), ..Self::default() }
+    }
+
+    /// Call this before each call.
+    #[must_use]
+    pub fn call_start(&self) -> CallStart {
+        CallStart { entries: self.overlay.entries().len(), ops: self.ops.len() }
+    }
+
+    /// The keys that a call is the first to use. Returns `None` if it has used another table, or a table as a whole.
+    #[must_use]
+    pub fn new_keys(&self, start: CallStart, table: TableId) -> Option<impl Iterator<Item = &[u8]>> {
+        let entries = &self.overlay.entries()[start.entries..];
+        let is_confined = self.replica.whole_tables().next().is_none()
+            && entries.iter().all(|entry| entry.table == table)
+            && self.ops[start.ops..].iter().all(|op| op.table == table && op.op.key().is_some());
+        is_confined.then(|| entries.iter().map(|entry| entry.key()))
+    }
+
+    /// The size of the whole values that a call writes. Unlike its other writes, they can be larger than its request.
+    #[must_use]
+    pub fn value_bytes(&self, start: CallStart) -> usize {
+        let bytes = |write: &TableOp<'_>| match write.op.unnamed() {
+            Op::Put { body, .. } => body.len(),
+            Op::PutCollection { collection, .. } => collection.memory(),
+            _ => 0,
+        };
+        self.ops[start.ops..].iter().map(bytes).sum()
+    }
+
+    /// Discards the reads and writes of a call. The earlier writes are applied again if a later call uses their keys.
+    #[must_use]
+    pub fn without_call(mut self, start: CallStart) -> Self {
+        self.ops.truncate(start.ops);
+        Self { ops: self.ops, commands: Commands::at(self.commands.time), ..Self::default() }
+    }
+}
