@@ -1,7 +1,6 @@
 //! The engine of a group member: the only code that calls the Raft library and writes to the replica's store.
 //! `engine/driver.rs` runs it.
 
-mod announcing;
 mod applying;
 mod busy_poll;
 mod calls;
@@ -59,7 +58,6 @@ use crate::timing::Timing;
 use crate::transfer::{ReceivedSnapshot, SnapshotReceiver};
 use crate::wire::{Frame, encode_message};
 use crate::write_hold::SnapshotRequest;
-use announcing::Announcement;
 use driver::{Runner, fits_in_task};
 use fencing::Fence;
 use full_disc::FullDiscs;
@@ -173,7 +171,6 @@ pub(crate) struct Engine {
     installing: Option<Box<Installing>>,
     /// Set when the leader has just applied entries, which may unblock queued proposals.
     has_committed: bool,
-    announcement: Announcement,
     delayed: Delayed,
     /// Number of callers that received a reply since the async task began its current turn of work.
     answered: usize,
@@ -250,7 +247,6 @@ impl Engine {
             saved_row_bytes: None,
             installing: None,
             has_committed: false,
-            announcement: Announcement::default(),
             delayed: Delayed::default(),
             answered: 0,
             results: Vec::new(),
@@ -434,12 +430,12 @@ impl Engine {
         self.end_lease_of_follower();
         loop {
             self.send_proposals();
-            let has_more = self.propose(runner)?;
-            self.announcement.send_if_due(has_more, &mut self.member, &self.context.shared.store);
+            self.propose(runner)?;
             self.ask();
             self.process_all_ready(runner)?;
             self.send_delayed();
             if !std::mem::take(&mut self.has_committed) || self.is_interrupted() {
+                self.notify_waiting();
                 return Ok(());
             }
         }
@@ -507,7 +503,7 @@ impl Engine {
         }
         self.context.shared.lease.set_committed(self.member.committed());
         self.send(messages);
-        self.announcement.plan(&committed, &self.member, &self.context.shared.store);
+        self.announce(&committed);
         self.unapplied.extend(committed);
         for (index, question) in reads {
             let Some(asked_ms) = self.reads.answered(&question, index) else { continue };
@@ -539,12 +535,17 @@ impl Engine {
         }
     }
 
+    /// The time that this member's messages carry.
+    fn group_time_ms(&self) -> u64 {
+        self.context.clock.as_ref().map_or(0, |clock| clock.now_ms())
+    }
+
     fn send(&mut self, messages: Vec<Message>) {
         debug_assert!(
             self.member.is_leader() || !self.context.shared.lease.is_granted(),
             "a former leader sends messages before it has ended its lease"
         );
-        let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
+        let time_ms = self.group_time_ms();
         for mut message in messages {
             self.large_appends.strip_repeated(&mut message);
             if is_snapshot(&message) {

@@ -103,7 +103,7 @@ impl Member {
             pre_vote: true,
             max_committed_size_per_ready: 16 << 20,
             max_uncommitted_size: 256 << 20,
-            // The next entry carries the commit index. If there is none, `announce_committed` sends it.
+            // The next entry carries the commit index. If there is none, `commit_notice` does.
             skip_bcast_commit: true,
             ..Config::default()
         };
@@ -259,11 +259,12 @@ impl Member {
         }
     }
 
-    /// Whether a quorum can be formed without `follower`, from this leader and the voters that are ahead of
-    /// `follower`.
-    pub(crate) fn is_spare(&self, follower: MemberId) -> bool {
+    /// Whether a quorum can be formed without `follower`, from this leader and the voters that are preferred to
+    /// `follower` or are ahead of it.
+    pub(crate) fn is_spare(&self, follower: MemberId, is_preferred: impl Fn(MemberId) -> bool) -> bool {
         let (raft, voters) = (&self.node.raft, &self.voters.voters);
-        let rank = |number: MemberId| (raft.prs().get(number.0).map(|progress| progress.matched), number);
+        let matched = |number: MemberId| raft.prs().get(number.0).map(|progress| progress.matched);
+        let rank = |number: MemberId| (is_preferred(number), matched(number), number);
         let ahead = voters.iter().filter(|voter| voter.0 == raft.id || rank(**voter) > rank(follower));
         ahead.count() > voters.len() / 2
     }
@@ -352,15 +353,20 @@ impl Member {
     /// Answers a follower's ReadIndex request without a quorum round. This member must hold the leader lease.
     pub(crate) fn answer_read(&mut self, request: Message) {
         debug_assert!(self.is_leader(), "only the leader has the lease");
-        let raft = &mut self.node.raft;
-        if !raft.commit_to_current_term() {
-            return;
+        if let Some(notice) = self.commit_notice(MemberId(request.from)) {
+            self.node.raft.msgs.push(Message { entries: request.entries, ..notice });
         }
-        let mut reply = Message::default();
-        reply.set_msg_type(MessageType::MsgReadIndexResp);
-        (reply.from, reply.to, reply.term) = (raft.id, request.from, raft.term);
-        (reply.index, reply.entries) = (raft.raft_log.committed, request.entries);
-        raft.msgs.push(reply);
+    }
+
+    /// A message that commits the leader's commit index on a follower that has its entry, and has no response. It is the
+    /// reply to a ReadIndex request without a question. `None` until the leader has committed an entry of its own term.
+    pub(crate) fn commit_notice(&self, to: MemberId) -> Option<Message> {
+        let raft = &self.node.raft;
+        let mut notice = Message::default();
+        notice.set_msg_type(MessageType::MsgReadIndexResp);
+        (notice.from, notice.to, notice.term) = (raft.id, to.0, raft.term);
+        (notice.index, notice.entries) = (raft.raft_log.committed, vec![Entry::default()].into());
+        raft.commit_to_current_term().then_some(notice)
     }
 
     pub(crate) fn is_leader(&self) -> bool {

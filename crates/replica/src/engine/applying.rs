@@ -161,6 +161,7 @@ impl Engine {
             self.machine.change_members(&to, &change)?;
             self.peer_activity.retain(&self.machine.members);
             self.accepted.retain(&self.machine.members);
+            self.delayed.retain(&self.machine.members);
             tracing::info!(group = self.group().0, "{description}");
         }
         self.resume_recovery()?;

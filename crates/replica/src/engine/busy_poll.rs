@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::announcing::LINGER_MS;
+use super::thrifty::LINGER_MS;
 
 /// Number of short waits after which polling starts. One is not enough, because followers reply to a
 /// heartbeat simultaneously.

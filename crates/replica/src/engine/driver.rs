@@ -20,9 +20,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::announcing::LINGER_MS;
 use super::busy_poll::BusyPoll;
 use super::quiescence::MAX_SLEEP_MS;
+use super::thrifty::LINGER_MS;
 use super::{Engine, Input};
 use crate::error::GroupError;
 use crate::member::Work;

@@ -3,7 +3,7 @@
 use super::Engine;
 use super::driver::Runner;
 use super::leader_time::LeaderTime;
-use crate::entry::{Entry, Proposal, encode, split_into_batches};
+use crate::entry::{Entry, encode, split_into_batches};
 use crate::error::GroupError;
 use crate::members::MemberId;
 use crate::wire::encode_proposals;
@@ -39,9 +39,8 @@ impl Engine {
         }
     }
 
-    /// Batches the queued proposals into one entry, or several if they are large. Returns whether an entry,
-    /// which carries the commit index to the followers, is sent now or soon.
-    pub(super) fn propose(&mut self, runner: Runner) -> Result<bool, GroupError> {
+    /// Batches the queued proposals into one entry, or several if they are large.
+    pub(super) fn propose(&mut self, runner: Runner) -> Result<(), GroupError> {
         if !self.member.is_leader() {
             // This member is not the leader, so drop the queued proposals. Their proposers will resend them.
             self.waiting.clear();
@@ -51,7 +50,7 @@ impl Engine {
         // a quorum has therefore recorded the membership that its proposer saw.
         let applied = self.context.shared.applied();
         if self.is_held() || self.waiting.is_empty() {
-            return Ok(false);
+            return Ok(());
         }
         // Proposals that arrive during a sync share the next entry. In a RAM group, replication plays the
         // role of the sync.
@@ -63,7 +62,7 @@ impl Engine {
             || self.retention.is_congested(self.member.log())
             || self.waiting.iter().any(|proposal| proposal.made_at > applied)
         {
-            return Ok(true);
+            return Ok(());
         }
         if std::mem::replace(&mut self.timed_term, self.member.term()) != self.member.term() {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
@@ -81,7 +80,7 @@ impl Engine {
             split_into_batches(&waiting).for_each(|proposals| self.append(&Entry { time_ms, proposals }));
         }
         self.finish_hold();
-        Ok(true)
+        Ok(())
     }
 
     fn append(&mut self, entry: &Entry<'_>) {
@@ -92,14 +91,10 @@ impl Engine {
                 false
             }
         };
-        if !is_appended {
+        if is_appended {
+            self.record_waiting(entry.proposals);
+        } else {
             self.accepted.clear();
-        }
-        let is_awaited = |proposal: &Proposal| {
-            ![self.base.own, MemberId::NONE].contains(&proposal.proposer.member) || !proposal.is_commit()
-        };
-        if entry.proposals.iter().any(is_awaited) {
-            self.announcement.awaited = self.member.last_index();
         }
     }
 
