@@ -27,6 +27,21 @@ fn a_follower_that_acknowledges_last_hears_of_its_commit_without_a_heartbeat() {
     assert!(answer.try_recv().is_ok());
 }
 
+/// Delivers frames in order until there are no more, and returns their number.
+fn deliver_all(storm: &mut Storm) -> usize {
+    let (mut frames, mut quiet_rounds) = (0, 0);
+    while quiet_rounds < 3 {
+        storm.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(Running::sync);
+        storm.work();
+        quiet_rounds += 1;
+        if !storm.frames.lock().is_empty() {
+            storm.deliver_in_order(0);
+            (frames, quiet_rounds) = (frames + 1, 0);
+        }
+    }
+    frames
+}
+
 /// The frames that one proposal at a time causes while no time passes, and the members that store its entries.
 fn costs_of_calls(through_leader: bool) -> (usize, usize) {
     const CALLS: usize = 20;
@@ -35,24 +50,17 @@ fn costs_of_calls(through_leader: bool) -> (usize, usize) {
     storm.pass(3, &all, &[(leader, one), (leader, other)]);
     let last_indexes =
         |storm: &Storm| all.map(|at| storm.nodes[at].running.as_ref().unwrap().engine.member.last_index());
-    let (before, mut frames) = (last_indexes(&storm), 0);
+    let (before, mut frames) = (last_indexes(&storm), 0_usize);
     for _ in 0..CALLS {
         storm.call(if through_leader { leader } else { one.min(other) });
-        for _ in 0..20 {
-            storm.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(Running::sync);
-            storm.work();
-            if !storm.frames.lock().is_empty() {
-                storm.deliver_in_order(0);
-                frames += 1;
-            }
-        }
+        frames += deliver_all(&mut storm);
         assert!(matches!(storm.calls.pop().unwrap().try_recv(), Ok(Answer::Call(Ok(_)))));
     }
     let writers =
         before.into_iter().zip(last_indexes(&storm)).filter(|(before, after)| after > before).count();
 
     storm.clock.advance(2);
-    storm.settle(&[(leader, one), (leader, other)]);
+    deliver_all(&mut storm);
     assert!(storm.is_settled(), "the delayed entries and notices need no heartbeat");
     (frames.div_ceil(CALLS), writers)
 }

@@ -29,6 +29,9 @@ fn voters_during_removal(storm: &mut Storm, leader: usize, leaver: usize, runnin
     for _ in 0..ELECTION_TICKS {
         storm.nodes[leader].running.as_ref().unwrap().raft_replica.remove_member(number);
         storm.settle(&pairs(running));
+        // The entry may have been held back from the follower that is running.
+        storm.clock.advance(2);
+        storm.settle(&pairs(running));
         let engine = &storm.nodes[leader].running.as_ref().unwrap().engine;
         counts.push(engine.member.voters().voters.len());
         if !engine.machine.members.contains_key(&number) {

@@ -79,6 +79,18 @@ pub(crate) fn popped_bytes(host: &Host, command: &Command, args: Args<'_>, datab
     first.as_ref().and_then(Row::as_collection).map_or(0, |value| pop.reply_bytes(value))
 }
 
+/// Whether a command pops more than `bytes`, or has a key with a longer string, judging by the rows on this node.
+pub(crate) fn may_return_more(
+    host: &Host,
+    (command, args): (&Command, Args<'_>),
+    database: usize,
+    bytes: usize,
+) -> bool {
+    let mut rows = command.key_indexes(args).filter_map(|index| row(host, database, arg(args, index)));
+    rows.any(|row| row.as_collection().is_none() && row.body().len() > bytes)
+        || popped_bytes(host, command, args, database) > bytes
+}
+
 /// The error for pops whose replies have this size, if it is too large.
 #[inline]
 pub(crate) fn refusal(host: &Host, bytes: usize) -> Option<Answer> {

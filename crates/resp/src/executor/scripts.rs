@@ -110,7 +110,7 @@ impl Executor {
         }
         self.touched = true;
         let may_call = Trial::begin(&self.host, &self.database, args).is_some();
-        if may_call && work.is_call(&self.host, args) {
+        if may_call && !self.freshness.allows_stale_reads && work.is_call(&self.host, args) {
             return Execution::Later(self.run_of(work).start_on_leader(args));
         }
         if !self.database.answers_at_once()

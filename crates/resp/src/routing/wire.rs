@@ -37,16 +37,16 @@ struct CallImage<A, C> {
     database: usize,
     is_resp3: bool,
     only_reads: bool,
-    user: UserImage,
+    grants: Grants,
     commands: C,
 }
 
 /// A user's grants, or `None` if everything is allowed.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct UserImage(Option<Vec<GrantImage>>);
+pub(crate) struct Grants(Option<Vec<GrantImage>>);
 
-impl UserImage {
+impl Grants {
     pub(crate) fn of(user: &User) -> Self {
         Self(user.rights().as_deref().map(encode_rights))
     }
@@ -115,7 +115,7 @@ pub(super) fn append_call(
         database: caller.database,
         is_resp3: caller.version == Version::Resp3,
         only_reads,
-        user: UserImage::of(&caller.user),
+        grants: Grants::of(&caller.user),
         commands,
     };
     append(message, &image);
@@ -136,8 +136,8 @@ pub(super) fn decode_calls(
     while !message.is_empty() {
         let image: CallImage<Address, Vec<ArgsBuf>>;
         (image, message) = postcard::take_from_bytes(message).ok()?;
-        let CallImage { address, database, is_resp3, only_reads, user, commands } = image;
-        let user = user.into_user(host);
+        let CallImage { address, database, is_resp3, only_reads, grants, commands } = image;
+        let user = grants.into_user(host);
         let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };
         let database = Some(database).filter(|database| *database < DATABASES)?;
         let caller = Caller { host: host.clone(), user, database, version, speaks_cluster };

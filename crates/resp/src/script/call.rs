@@ -17,14 +17,15 @@ use serde::{Deserialize, Serialize};
 
 use super::run::{Run, Tried, Work};
 use super::sequence;
-use super::workspace::Messages;
+use super::workspace::{Messages, STORED_REPLY_BYTES};
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::{find, flag};
+use crate::command::pop_size::may_return_more;
+use crate::command::{Run as CommandRun, find, flag};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
-use crate::routing::wire::{self, UserImage};
+use crate::routing::wire::{self, Grants};
 
 /// The leader stops a call after this time.
 pub(super) const RUN_TIME_MAX: Duration = Duration::from_millis(20);
@@ -32,6 +33,8 @@ pub(super) const RUN_TIME_MAX: Duration = Duration::from_millis(20);
 pub(super) const BYTES_MAX: usize = 256 << 10;
 /// How often a call is sent while its rows are locked. A transaction holds them for fewer round trips.
 const ROUNDS: usize = 4;
+/// How long a call is sent again if it has no lane to go to. The queue for the locks must be able to drain meanwhile.
+const LOCK_PATIENCE: Duration = Duration::from_secs(1);
 /// The number of runs without a write after which a script is no longer sent at once.
 const RUNS_WITHOUT_WRITES: u8 = 16;
 
@@ -43,7 +46,7 @@ pub(super) struct Request<'a, C> {
     pub(super) partition: Option<&'a str>,
     pub(super) database: usize,
     pub(super) is_resp3: bool,
-    pub(super) user: UserImage,
+    pub(super) grants: Grants,
     /// Set if the effects must leave a receipt.
     pub(super) tracked: Option<(RequestId, TableId)>,
     pub(super) command: C,
@@ -122,7 +125,7 @@ impl Work {
         let is_short = |args: Args<'_>| find(args.name()).is_some_and(|of| of.has(flag::SHORT_UPDATE));
         let has_habit = |args| sequence::script_of(host, args).is_some_and(|known| known.habit.is_call());
         match self {
-            Self::Script(call) => call.known.habit.is_call(),
+            Self::Script(call) => call.may_write && call.known.habit.is_call(),
             Self::Sequence => sequence::commands(request).all(|args| is_short(args) || has_habit(args)),
             Self::Steps(_) => is_short(request),
         }
@@ -142,23 +145,27 @@ impl Run<'_> {
 
     /// Runs the work on the leader. Returns `None` if it has had no effect, and must run here.
     pub(super) async fn on_leader(&self, request: Args<'_>) -> Option<Tried> {
-        let (mut encoded, mut was_lost) = (self.encode(request)?, false);
+        if self.has_large_reply(request) {
+            return None;
+        }
+        let (mut encoded, mut was_lost, began) = (self.encode(request)?, false, since_boot());
         let key = find(request.name()).and_then(|command| command.key_indexes(request).next());
         let key = key.map_or(&[][..], |index| arg(request, index));
-        for _ in 0..ROUNDS {
+        for round in 1.. {
             let called = async { self.base.database.local()?.call(&encoded, key).await };
             match called.await {
                 Ok(Ok(reply)) => match (self.accept(request, &reply), &self.work) {
-                    (Answer::Failed(Failure::NoScript, _), Work::Script(call)) => {
+                    (Answer::Failed(Failure::NoScript, _), Work::Script(call)) if round < ROUNDS => {
                         let name: &[u8] = if call.may_write { b"EVAL" } else { b"EVAL_RO" };
                         let words = [name, call.known.script.source()].into_iter().chain(request.skip(2));
                         encoded = self.encode(ArgsBuf::from_iter(words).as_args())?;
                     }
                     (answer, _) => return Some(Tried::Answered(answer)),
                 },
-                Ok(Err(Declined::Locked)) => {}
+                Ok(Err(Declined::Locked)) if round < ROUNDS => {}
+                Ok(Err(Declined::Locked)) if !self.has_lane() && since_boot() < began + LOCK_PATIENCE => {}
                 Ok(Err(Declined::Lost)) if !std::mem::replace(&mut was_lost, true) => {}
-                Ok(Err(Declined::TooLarge)) => break,
+                Ok(Err(Declined::Locked | Declined::TooLarge)) => break,
                 Ok(Err(Declined::Unfit | Declined::Lost)) => {
                     self.record(request, Observation::Unfit);
                     return None;
@@ -168,8 +175,29 @@ impl Run<'_> {
         }
         // Transactions across groups share their commits and locks. If each of these calls took its own locks instead,
         // they would keep all later calls from running.
-        let in_lane = || Tried::failed(TableError::CrossGroup(self.base.database.name()));
-        self.base.may_cross_groups(&self.host).then(in_lane)
+        self.has_lane().then(|| Tried::failed(TableError::CrossGroup(self.base.database.name())))
+    }
+
+    /// Whether the work can run as a transaction across groups without losing its receipt. Its sender does that only for
+    /// a script on a partition.
+    fn has_lane(&self) -> bool {
+        let is_script_on_partition = self.base.reach.is_some() && !matches!(self.work, Work::Steps(_));
+        self.base.may_cross_groups(&self.host) && (self.base.tracked.is_none() || is_script_on_partition)
+    }
+
+    /// Whether the leader would spend long on a command's reply, only to decline it. No trial includes that time.
+    fn has_large_reply(&self, request: Args<'_>) -> bool {
+        let is_large = |args: Args<'_>| {
+            let command = find(args.name()).filter(|command| matches!(command.run, CommandRun::Data(_)));
+            command.is_some_and(|command| {
+                may_return_more(&self.host, (command, args), self.base.number, STORED_REPLY_BYTES)
+            })
+        };
+        match self.work {
+            Work::Script(_) => false,
+            Work::Sequence => sequence::commands(request).any(is_large),
+            Work::Steps(_) => is_large(request),
+        }
     }
 
     fn encode(&self, command: Args<'_>) -> Option<Vec<u8>> {
@@ -179,7 +207,7 @@ impl Run<'_> {
             partition: base.reach.as_deref(),
             database: base.number,
             is_resp3: base.version == Version::Resp3,
-            user: UserImage::of(&base.user),
+            grants: Grants::of(&base.user),
             tracked: base.tracked.map(|call| (call.id, call.table)),
             command,
         };

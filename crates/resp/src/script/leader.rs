@@ -101,7 +101,7 @@ impl Entry<'_> {
 
     /// Returns `None` unless this node agrees with the caller on the table, and the group would accept its writes.
     fn decode(&self, call: &[u8]) -> Option<(ScriptContext<'static>, ArgsBuf)> {
-        let Request { table, partition, database: number, is_resp3, user, tracked, command } =
+        let Request { table, partition, database: number, is_resp3, grants, tracked, command } =
             postcard::from_bytes::<Request<'_, ArgsBuf>>(call).ok()?;
         let catalog = &self.host.catalog;
         let database = match partition {
@@ -114,7 +114,7 @@ impl Entry<'_> {
             && database.check_open().is_ok()
             && !tracked.is_some_and(|(id, _)| self.leader.is_withdrawn(id));
         let base = ScriptContext {
-            user: Cow::Owned(user.into_user(self.host)),
+            user: Cow::Owned(grants.into_user(self.host)),
             number,
             database: Cow::Owned(database),
             reach: partition.map(str::to_owned),
@@ -130,4 +130,110 @@ fn encode(summary: &Summary, answer: &Answer, version: Version) -> CallResult {
     let mut reply = postcard::to_vec(summary).map_err(|_| Declined::Unfit)?;
     wire::append_reply(&mut reply, Some(answer), version, &mut Vec::new());
     if reply.len() <= STORED_REPLY_BYTES { Ok(reply) } else { Err(Declined::TooLarge) }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::receipts::RequestId;
+    use mnemon_store::{ManualClock, TableId};
+    use mnemon_table::Catalog;
+
+    use super::*;
+    use crate::host::Settings;
+    use crate::routing::wire::Grants;
+
+    const NOW_MS: u64 = 1_000_000;
+    const INCREMENT: &str = "return redis.call('INCR', 'n')";
+
+    /// A leader on which the key `locked` is locked.
+    struct TestLeader {
+        host: Arc<Host>,
+        time_ms: u64,
+    }
+
+    impl Leader for TestLeader {
+        fn time_ms(&self) -> u64 {
+            self.time_ms
+        }
+
+        fn is_writable(&self, _: TableId) -> bool {
+            true
+        }
+
+        fn is_locked(&self, _: TableId, key: &[u8]) -> bool {
+            key == b"locked"
+        }
+
+        fn is_withdrawn(&self, _: RequestId) -> bool {
+            false
+        }
+    }
+
+    impl TestLeader {
+        fn new() -> Self {
+            let catalog = Arc::new(Catalog::local(Box::new(ManualClock::at(NOW_MS))));
+            Self { host: Arc::new(Host::new(catalog, Settings::default())), time_ms: NOW_MS }
+        }
+
+        /// Runs scripts in one entry. Returns their replies, and the number of their writes.
+        fn run(&self, scripts: &[&str]) -> (Vec<Result<String, Declined>>, usize) {
+            let (host, attempt) = (&self.host, Attempt::on_leader(self.time_ms));
+            let mut entry = Entry { host, leader: self, attempt, receipts: Vec::new(), bytes: 0 };
+            let run = |script: &&str| {
+                let command = ArgsBuf::from_iter(["EVAL", script, "0"]);
+                let request = Request {
+                    table: host.catalog.database(0).id(),
+                    partition: None,
+                    database: 0,
+                    is_resp3: false,
+                    grants: Grants::of(&host.users.default_user()),
+                    tracked: None,
+                    command: command.as_args(),
+                };
+                let request = postcard::to_vec(&request).unwrap();
+                // A busy machine can make any script exceed its time.
+                let reply =
+                    (0..3).map(|_| entry.add(&request)).find(|result| *result != Err(Declined::Unfit));
+                let reply = reply.ok_or(Declined::Unfit)??;
+                let answer =
+                    wire::take_reply(&mut postcard::take_from_bytes::<Summary>(&reply).unwrap().1).unwrap();
+                Ok(String::from_utf8(answer.to_bytes(Version::Resp2)).unwrap().trim_end().to_owned())
+            };
+            (scripts.iter().map(run).collect(), entry.attempt.ops().len())
+        }
+    }
+
+    #[test]
+    fn a_call_sees_the_writes_of_earlier_ones_even_if_they_raise_an_error() {
+        let raises = "redis.call('INCR', 'n') return redis.call('LPUSH', 'n', 1)";
+        let (replies, writes) = TestLeader::new().run(&[INCREMENT, raises, INCREMENT]);
+        assert!(replies[1].as_ref().is_ok_and(|reply| reply.starts_with("-WRONGTYPE")), "{replies:?}");
+        assert_eq!((&replies[2], writes), (&Ok(":3".to_owned()), 3));
+    }
+
+    #[test]
+    fn a_call_that_is_declined_or_stopped_leaves_no_write() {
+        for (ending, declined) in [
+            ("redis.call('GET', 'locked')", Some(Declined::Locked)),
+            ("redis.pcall('KEYS', '*')", Some(Declined::Unfit)),
+            ("redis.call('MOVE', 'n', 1)", Some(Declined::Unfit)),
+            ("while true do end", Some(Declined::Unfit)),
+            ("return string.rep('x', 100000)", Some(Declined::TooLarge)),
+            ("return string.rep('x', 2^29)", None),
+        ] {
+            let script = format!("redis.call('INCRBY', 'n', 100) {ending}");
+            let (replies, writes) = TestLeader::new().run(&[INCREMENT, &script, &script, INCREMENT]);
+            assert_eq!([replies[1].clone().err(), replies[2].clone().err()], [declined; 2], "{ending}");
+            assert_eq!((&replies[3], writes), (&Ok(":2".to_owned()), 2), "{ending}");
+        }
+    }
+
+    #[tokio::test]
+    async fn rows_expire_by_the_time_of_the_entry() {
+        let mut leader = TestLeader::new();
+        leader.host.run_for_operator(0, &["SET", "n", "5", "PX", "10"]).await;
+        assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":6".to_owned())]);
+        leader.time_ms += 20;
+        assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":1".to_owned())]);
+    }
 }

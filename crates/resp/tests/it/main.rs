@@ -7,6 +7,7 @@
     reason = "a test fails by panicking and says how to replay it"
 )]
 
+mod calls;
 mod client;
 mod clients;
 mod cluster;

@@ -2,7 +2,6 @@
 
 mod administration;
 mod agreeing;
-mod batches;
 mod bits;
 mod carry;
 mod channel;

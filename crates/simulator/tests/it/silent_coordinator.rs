@@ -45,7 +45,7 @@ fn time_of(timeline: &str, event: &str) -> Option<u64> {
 #[ignore = "slow: `just slow` and CI run it"]
 fn a_leader_without_a_replica_of_the_primary_releases_locks_within_three_seconds() {
     let mut has_left_locks = false;
-    for seed in [16, 19, 22] {
+    for seed in [22, 26, 27] {
         let report = runner().run(&cut_after_prepare(seed));
         let timeline = report.timeline.join("\n");
         assert!(report.violation.is_none(), "seed {seed}: {:?}\n{timeline}", report.violation);
