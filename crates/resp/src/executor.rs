@@ -332,6 +332,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_script_or_transaction_that_meets_the_fence_of_a_local_database_waits() {
+        const SCRIPT: &str = "EVAL return(redis.call('INCR','n')) 0";
+        for (lines, expected) in [
+            (&[SCRIPT][..], ":1\r\n"),
+            (&["PFADD sketch x"], ":1\r\n"),
+            (&["MULTI", "INCR n", "EXEC"], "*1\r\n:1\r\n"),
+        ] {
+            let host =
+                Arc::new(Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default()));
+            let (mut executor, mut transaction) =
+                (Executor::new(&host, 0, Version::Resp2), Transaction::default());
+            let (end_fence, mut last) = (mnemon_testkit::fence_database(&host.catalog, 0), None);
+            for line in lines {
+                let args = ArgsBuf::from_iter(line.split(' '));
+                last =
+                    Some(executor.start_with(|executor| transaction.serve(executor, args.as_args())).await);
+            }
+            end_fence();
+            assert_eq!(last.unwrap().await.to_bytes(Version::Resp2), expected.as_bytes(), "{lines:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn commands_and_transactions_run_without_a_client() {
         let host = Arc::new(Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default()));
         let (mut executor, mut transaction) =

@@ -86,6 +86,16 @@ impl Executor {
             {
                 Execution::Later(self.routed(command, args).run())
             }
+            // A local write that has to wait for a transaction may meet the fence afterwards.
+            Execution::Later(answering)
+                if command.family != Family::Table
+                    && command.has(flag::WRITE)
+                    && matches!(command.run, Run::Data(_))
+                    && self.database.answers_at_once()
+                    && !self.serves_node() =>
+            {
+                retry_if_moved(answering, self.routed(command, args))
+            }
             execution => execution,
         }
     }

@@ -26,6 +26,8 @@ pub(crate) struct ScriptContext<'s> {
     pub(crate) version: Version,
     pub(crate) speaks_cluster: bool,
     pub(crate) tracked: Option<TrackedCall>,
+    /// Whether a router has sent the commands, and repeats them if their rows are fenced.
+    pub(crate) is_routed: bool,
 }
 
 impl ScriptContext<'_> {
@@ -52,17 +54,16 @@ impl ScriptContext<'_> {
         self.tracked.is_none() && self.may_cross_groups(host)
     }
 
-    /// Whether the database's replica has left this node, and no caller will route the commands elsewhere.
-    pub(crate) fn has_lost_replica(&self, host: &Host) -> bool {
-        self.tracked.is_none()
-            && self.reach.is_none()
-            && host.catalog.directory().remote_group(&self.database.name()).is_some()
+    /// Whether commands that a move or a restore has rejected must go to the router, because no caller will repeat them.
+    pub(crate) fn needs_router(&self, host: &Host) -> bool {
+        let has_left = || host.catalog.directory().remote_group(&self.database.name()).is_some();
+        self.tracked.is_none() && self.reach.is_none() && (!self.is_routed || has_left())
     }
 
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {
-        let Self { user, number, database, reach, version, speaks_cluster, tracked } = self;
+        let Self { user, number, database, reach, version, speaks_cluster, tracked, is_routed } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
-        ScriptContext { user, number, database, reach, version, speaks_cluster, tracked }
+        ScriptContext { user, number, database, reach, version, speaks_cluster, tracked, is_routed }
     }
 }
 
@@ -83,6 +84,7 @@ impl Executor {
             version: self.version,
             speaks_cluster: self.speaks_cluster(),
             tracked: self.tracked(),
+            is_routed: self.serves_node(),
         }
     }
 

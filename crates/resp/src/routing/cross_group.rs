@@ -89,6 +89,7 @@ impl Caller {
             version,
             speaks_cluster,
             tracked: None,
+            is_routed: true,
         }
     }
 }

@@ -120,6 +120,7 @@ impl Entry<'_> {
             reach: partition.map(str::to_owned),
             version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
             speaks_cluster: false,
+            is_routed: true,
             tracked: tracked.map(|(id, table)| TrackedCall { id, table }),
         };
         is_usable.then_some((base, command))

@@ -267,7 +267,7 @@ impl Run<'static> {
             (TableError::CrossGroup(_), Some(command)) if self.base.may_coordinate(&self.host) => {
                 run_across_groups(caller(), command, request).await
             }
-            (TableError::Transforming(_), Some(command)) if self.base.has_lost_replica(&self.host) => {
+            (TableError::Transforming(_), Some(command)) if self.base.needs_router(&self.host) => {
                 Routed::new(caller(), command, request).run().await
             }
             (cause, _) => Answer::refused(&cause),

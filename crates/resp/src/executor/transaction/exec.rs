@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_store::group::MAX_COMMIT_BYTES;
 use mnemon_store::{Applied, CommitResult, OpError, Outcome};
-use mnemon_table::{Rejection, Retried, Stop, TableError, Turn, retry};
+use mnemon_table::{Again, Rejection, Retried, Stop, TableError, Turn, retry};
 
 use super::planner::{PlannedReply, Planner, Submitted};
 use super::watching::Watches;
@@ -76,6 +76,7 @@ impl Block {
         let planner =
             Planner { host: &executor.host, database: &executor.database, tracked: executor.tracked() };
         let Submitted { pieces, is_guarded, committing } = planner.submit(queue, watches, Turn::default());
+        let is_routed = executor.serves_node();
         match committing {
             CommitResult::Ready(Ok(applied)) => {
                 let pieces = self.run_owner_commands(owner, pieces);
@@ -93,7 +94,7 @@ impl Block {
                 self.run_routed(owner)
             }
             CommitResult::Ready(Err(rejection))
-                if !(is_guarded && rejection.is_conflict() && self.may_retry(&executor.host)) =>
+                if !(is_transient(&rejection, is_guarded, is_routed) && self.may_retry(&executor.host)) =>
             {
                 Execution::Done(refused(&rejection.into_error()))
             }
@@ -107,7 +108,7 @@ impl Block {
                     Submitted { pieces: self.run_owner_commands(owner, pieces), is_guarded, committing };
                 Execution::Later(Box::pin(async move {
                     let planner = Planner { host: &host, database: &database, tracked };
-                    self.finish(planner, first).await.unwrap_or_else(|refusal| {
+                    self.finish(planner, first, is_routed).await.unwrap_or_else(|refusal| {
                         is_refused.store(true, Ordering::SeqCst);
                         refusal
                     })
@@ -126,13 +127,13 @@ impl Block {
     /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
     fn run_on_blocking_thread(self, executor: &Executor) -> Execution {
         let (host, database) = (executor.host.clone(), executor.database.clone());
-        let tracked = executor.tracked();
+        let (tracked, is_routed) = (executor.tracked(), executor.serves_node());
         Execution::Later(Box::pin(async move {
             let runtime = tokio::runtime::Handle::current();
             let exec = move || {
                 let planner = Planner { host: &host, database: &database, tracked };
                 let first = planner.submit(&self.queue, &self.watches, Turn::default());
-                let answer = self.finish(planner, first);
+                let answer = self.finish(planner, first, is_routed);
                 mnemon_platform::block_on(&runtime, answer).unwrap_or_else(|refusal| refusal)
             };
             aside(exec).await
@@ -150,9 +151,16 @@ impl Block {
 
     /// Completes an `EXEC` whose first commit is in flight or has conflicted. The owner's commands have already run. `Err`
     /// holds the reply for a transaction that was not applied.
-    async fn finish(self, planner: Planner<'_>, first: Submitted) -> Result<Answer, Answer> {
+    async fn finish(self, planner: Planner<'_>, first: Submitted, is_routed: bool) -> Result<Answer, Answer> {
         let Self { queue, watches } = self;
-        let exec = Exec { planner, queue: &queue, watches: &watches, first: Some(first), pieces: Vec::new() };
+        let exec = Exec {
+            planner,
+            queue: &queue,
+            watches: &watches,
+            first: Some(first),
+            pieces: Vec::new(),
+            is_routed,
+        };
         match retry(&planner.host.catalog, Turn::default(), exec).await.map_err(|cause| refused(&cause))? {
             (pieces, applied) if pieces.iter().any(PlannedReply::is_slow_query) => {
                 Ok(aside(move || answer_all(&queue, pieces, applied)).await)
@@ -169,6 +177,14 @@ struct Exec<'e> {
     first: Option<Submitted>,
     /// The replies that the last attempt has planned.
     pieces: Vec<PlannedReply>,
+    is_routed: bool,
+}
+
+/// Whether another attempt can overcome a rejection. The fence of a move or a restore may have been set after `EXEC` chose
+/// not to use the router, which otherwise waits for its end.
+fn is_transient(rejection: &Rejection, is_guarded: bool, is_routed: bool) -> bool {
+    is_guarded && rejection.is_conflict()
+        || !is_routed && matches!(rejection.stop(), Stop::Again(Again::Relocated(_)))
 }
 
 impl Retried for Exec<'_> {
@@ -188,7 +204,8 @@ impl Retried for Exec<'_> {
             Err(rejection) => rejection,
         };
         self.pieces = pieces;
-        let is_repeated = is_guarded && rejection.is_conflict() && self.watches.hold(self.planner.host).await;
+        let is_repeated = is_transient(&rejection, is_guarded, self.is_routed)
+            && self.watches.hold(self.planner.host).await;
         Err(if is_repeated { rejection } else { Rejection::failed(rejection.into_error()) })
     }
 }

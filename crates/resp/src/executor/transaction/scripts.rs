@@ -89,7 +89,7 @@ impl ScriptTransaction {
             TableError::CrossGroup(_) if self.base.may_coordinate(&self.host) => {
                 self.run_again(&mut answers, RoutedTransaction::run_across_groups).await?;
             }
-            TableError::Transforming(_) if self.base.has_lost_replica(&self.host) => {
+            TableError::Transforming(_) if self.base.needs_router(&self.host) => {
                 self.run_again(&mut answers, |transaction| Box::pin(transaction.run())).await?;
             }
             cause => return Err(Answer::refused(&cause)),

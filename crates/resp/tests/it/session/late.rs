@@ -46,7 +46,7 @@ fn a_plan_for_the_old_schema_is_not_applied_after_a_transformation() {
 
         let (answer, records) =
             transformed_meanwhile(&["MULTI", command, "T.WRITE payments [3,1,2]", "EXEC"]);
-        assert!(answer.starts_with("-TRYAGAIN "), "{command}: {answer}");
-        assert_eq!(records, [UNCHANGED], "{command}");
+        assert!(answer.starts_with("*2\r\n"), "{command}: {answer}");
+        assert_eq!(records, [changed, &[r#"{"id":3,"to":1,"from":2}"#]].concat(), "{command}");
     }
 }
