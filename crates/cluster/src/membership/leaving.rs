@@ -122,7 +122,9 @@ impl ClusterStatus {
 
     pub(super) fn check_may_leave(&self, main: &RaftReplica) -> Result<(), Failure> {
         check_not_last(&main.status().borrow(), main.membership().member)?;
-        check_quorum_without(main, &self.peers.absent().into_keys().collect())?;
+        // A node may have connected since the last check of reachability.
+        let absent = self.peers.absent().into_keys().filter(|member| !self.peers.is_connected(*member));
+        check_quorum_without(main, &absent.collect())?;
         self.check_no_named_copy(main)
     }
 
