@@ -140,6 +140,8 @@ impl Subscriber for Warnings {
 #[tokio::test]
 async fn wrong_secret_is_one_line_in_each_log_however_often_it_is_tried() {
     let warnings = Warnings::default();
+    // With only one subscriber, `tracing` lets the first thread that reaches an event disable it for all threads.
+    let _second = tracing::Dispatch::new(Warnings::default());
     let _guard = tracing::subscriber::set_default(warnings.clone());
     let one = Node::start(config(1, Some("cobalt"))).await;
     let two = Node::start(config(2, Some("nickel"))).await;
