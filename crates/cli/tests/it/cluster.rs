@@ -1,6 +1,6 @@
 //! Three nodes as real processes: writes are replicated to all, and any node may be killed.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use redis::{Connection, ConnectionLike, RedisResult, Value, cmd};
@@ -102,15 +102,8 @@ impl Cluster {
         log
     }
 
-    /// Keeps the system from assigning a stopped node's ports to another process. The sockets do not listen, so
-    /// connections are refused, and Linux lets the node bind the ports again.
+    /// Keeps the system from assigning a stopped node's ports to another process.
     fn reserve_ports(&mut self, at: usize) {
-        let reserve = |address| -> std::io::Result<TcpSocket> {
-            let socket = TcpSocket::new_v4()?;
-            socket.set_reuseaddr(true)?;
-            socket.bind(address)?;
-            Ok(socket)
-        };
         if cfg!(target_os = "linux") {
             let addresses = self.addresses[at].parse().into_iter().chain([self.clients[at]]);
             self.reserved_ports.extend(addresses.flat_map(reserve));
@@ -201,6 +194,25 @@ fn start_in(
 pub(crate) fn cluster_address(node: &Running) -> String {
     let line = node.banner().lines().find_map(|line| line.trim().strip_prefix("cluster "));
     line.expect("the banner has the address").trim().to_owned()
+}
+
+/// Keeps the system from assigning a port. The socket does not listen, so connections are refused, and Linux lets a
+/// server bind the port.
+fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+/// A port for a server that starts later. On Linux, it stays reserved until the tests end.
+pub(crate) fn free_port() -> u16 {
+    let socket = reserve((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
+    let port = socket.local_addr().expect("it is bound").port();
+    if cfg!(target_os = "linux") {
+        std::mem::forget(socket);
+    }
+    port
 }
 
 /// Whether `/readyz` passes. Tests poll this, so it does not start `mnemon check ready`.
@@ -413,9 +425,7 @@ fn clients_of_all_nodes_share_databases_and_messages() {
 
 #[test]
 fn nodes_that_start_together_found_one_cluster() {
-    let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-    let listeners = [free(), free(), free()];
-    let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let (place, list) = (place("started_together"), addresses.join(","));
     let nodes: Vec<Running> = addresses
         .iter()

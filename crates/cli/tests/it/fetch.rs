@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, free_port};
 use crate::data::place;
 use crate::http::request;
 use crate::process::{Running, binary, binary_on, finished, wait_until};
@@ -253,8 +253,7 @@ fn another_node_takes_over_a_fetch_from_a_killed_node() {
 #[test]
 fn a_redis_channel_invalidates_cached_responses() {
     let (address, hits) = origin();
-    let port =
-        TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port").port();
+    let port = free_port();
     let redis = format!("redis://127.0.0.1:{port}");
     let node = Running::start(binary_on(&place("fetch-follow")).args([
         "--http",

@@ -1,20 +1,14 @@
 //! Redis Cluster clients, while nodes join and fail.
 
 use std::io::Read as _;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 
 use redis::cluster::ClusterClient;
 use redis::{AsyncCommands as _, Connection};
 
-use crate::cluster::{Cluster, ask, refusal};
+use crate::cluster::{Cluster, ask, free_port, refusal};
 use crate::process::wait_until;
-
-/// A free port.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    listener.local_addr().expect("it listens").port()
-}
 
 /// Whether the command succeeds.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
