@@ -7,13 +7,13 @@ use crate::directory;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_level_rises_with_the_last_upgraded_node_and_then_excludes_older_ones() {
-    let mut nodes = cluster_with("upgrade", 1, |builder| builder.max_format_level(18)).await;
-    nodes.push(start_member(Node::builder(), "upgrade", 2, nodes.first()).await);
+    let mut nodes = cluster_with("rising_level", 1, |builder| builder.max_format_level(18)).await;
+    nodes.push(start_member(Node::builder(), "rising_level", 2, nodes.first()).await);
     let refused = nodes[1].set_default_copies(Placement::Local).await.unwrap_err();
     assert_eq!(refused, Error::NeedsUpgrade { level: 19, nodes: vec!["n1".to_owned()] });
 
     nodes.remove(0).shutdown().await;
-    nodes.push(start_member(Node::builder(), "upgrade", 1, nodes.first()).await);
+    nodes.push(start_member(Node::builder(), "rising_level", 1, nodes.first()).await);
     nodes[0].set_default_copies(Placement::Local).await.unwrap();
 
     let old = Node::builder()
