@@ -358,8 +358,8 @@ impl Member {
         }
     }
 
-    /// A message that commits the leader's commit index on a follower that has its entry, and has no response. It is the
-    /// reply to a ReadIndex request without a question. `None` until the leader has committed an entry of its own term.
+    /// Builds an unrequested ReadIndex reply, which advances the commit index of a follower that has the entry. The
+    /// follower does not respond. Returns `None` until the leader has committed an entry of its own term.
     pub(crate) fn commit_notice(&self, to: MemberId) -> Option<Message> {
         let raft = &self.node.raft;
         let mut notice = Message::default();

@@ -33,7 +33,7 @@ pub(super) const RUN_TIME_MAX: Duration = Duration::from_millis(20);
 pub(super) const BYTES_MAX: usize = 256 << 10;
 /// How often a call is sent while its rows are locked. A transaction holds them for fewer round trips.
 const ROUNDS: usize = 4;
-/// How long a call is sent again if it has no lane to go to. The queue for the locks must be able to drain meanwhile.
+/// How long a call without a lane is retried while its keys are locked. Queued lock holders need this time to finish.
 const LOCK_PATIENCE: Duration = Duration::from_secs(1);
 /// The number of runs without a write after which a script is no longer sent at once.
 const RUNS_WITHOUT_WRITES: u8 = 16;
@@ -63,7 +63,7 @@ pub(super) struct Summary {
 #[derive(Debug, Default)]
 pub(crate) struct Habit(AtomicU8);
 
-/// What a run has shown about its script.
+/// Whether one run of a script was suitable for execution on the leader.
 #[derive(Clone, Copy)]
 pub(super) enum Observation {
     SuitsLeader,
