@@ -16,12 +16,12 @@ use mnemon_table::{Attempt, CallStart, Table, TableError};
 use serde::{Deserialize, Serialize};
 
 use super::run::{Run, Tried, Work};
-use super::sequence;
+use super::sequence::{self, is_short_update};
 use super::workspace::{Messages, STORED_REPLY_BYTES};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::pop_size::may_return_more;
-use crate::command::{Run as CommandRun, find, flag};
+use crate::command::{Run as CommandRun, find};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
@@ -122,12 +122,13 @@ impl Trial {
 impl Work {
     /// Whether to send the work to the leader without a trial.
     pub(crate) fn is_call(&self, host: &Host, request: Args<'_>) -> bool {
-        let is_short = |args: Args<'_>| find(args.name()).is_some_and(|of| of.has(flag::SHORT_UPDATE));
         let has_habit = |args| sequence::script_of(host, args).is_some_and(|known| known.habit.is_call());
         match self {
             Self::Script(call) => call.may_write && call.known.habit.is_call(),
-            Self::Sequence => sequence::commands(request).all(|args| is_short(args) || has_habit(args)),
-            Self::Steps(_) => is_short(request),
+            Self::Sequence => {
+                sequence::commands(request).all(|args| is_short_update(args) || has_habit(args))
+            }
+            Self::Steps(_) => is_short_update(request),
         }
     }
 }

@@ -68,6 +68,10 @@ pub(super) fn script_of(host: &Host, args: Args<'_>) -> Option<Arc<CachedScript>
     is_script(args).then(|| parse_script_call(host, args).ok().map(|call| call.known))?
 }
 
+pub(super) fn is_short_update(args: Args<'_>) -> bool {
+    find(args.name()).is_some_and(|command| command.has(flag::SHORT_UPDATE))
+}
+
 fn is_script(args: Args<'_>) -> bool {
     find(args.name())
         .is_some_and(|command| matches!(command.run, Run::Script(_)) && command.takes(args.len()))
@@ -84,8 +88,7 @@ pub(super) fn run(workspace: &mut Workspace<'_>, args: Args<'_>, within: Duratio
             let call = parse_script_call(workspace.host(), args)?;
             return workspace.run_call(&call, args, until.saturating_sub(since_boot()).min(RUN_TIME_MAX));
         }
-        let is_short = find(args.name()).is_some_and(|command| command.has(flag::SHORT_UPDATE));
-        if is_short { Ok(workspace.run(args)) } else { Err(error_reply::SYNTAX) }
+        if is_short_update(args) { Ok(workspace.run(args)) } else { Err(error_reply::SYNTAX) }
     };
     let answers = unpack(args)?.into_iter().map(run_one).collect::<Result<Vec<_>, _>>();
     // There is no slower place in which the sequence could run again.
