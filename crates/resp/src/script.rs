@@ -20,6 +20,7 @@ pub(crate) mod workspace;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::thread::{self, ThreadId};
 
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Signals};
 use parking_lot::Mutex;
@@ -44,8 +45,8 @@ pub(crate) struct CachedScript {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     known: Mutex<Library>,
-    #[expect(clippy::vec_box, reason = "an interpreter is moved out and back for each script")]
-    idle: Mutex<Vec<Box<Interpreter>>>,
+    /// Each interpreter with the thread that last used it, whose CPU may still have it in its cache.
+    idle: Mutex<Vec<(ThreadId, Box<Interpreter>)>>,
     running: Mutex<Vec<Arc<Signals>>>,
     pub(crate) sharing: sharing::Sharing,
 }
@@ -111,15 +112,18 @@ impl Scripts {
     }
 
     fn interpreter(&self) -> Result<Box<Interpreter>, ScriptError> {
-        let idle = self.idle.lock().pop();
-        idle.map_or_else(|| Interpreter::new(Limits::default()).map(Box::new), Ok)
+        let (own, mut idle) = (thread::current().id(), self.idle.lock());
+        let position = idle.iter().rposition(|(user, _)| *user == own).or((!idle.is_empty()).then_some(0));
+        let found = position.map(|position| idle.remove(position).1);
+        drop(idle);
+        found.map_or_else(|| Interpreter::new(Limits::default()).map(Box::new), Ok)
     }
 
     fn return_to_pool(&self, interpreter: Box<Interpreter>) {
         let mut idle = self.idle.lock();
         // An interpreter with a lot of garbage would leave too little memory for the next script.
         if idle.len() < IDLE && interpreter.used_memory() < KEPT_BYTES {
-            idle.push(interpreter);
+            idle.push((thread::current().id(), interpreter));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Lends a [`Calls`] to an interpreter's long-lived functions for the duration of one run.
+//! Lends a [`Calls`], keys and arguments to an interpreter's long-lived functions for the duration of one run.
 //!
-//! Soundness: the pointer exists only while [`lend`] holds the exclusive reference from which it was made. It
-//! is accessed only through the run's lock, by functions that run on the lender's thread.
+//! Soundness: the pointers exist only while [`lend`] holds the references from which they were made. They are
+//! accessed only through the run's state, by functions that `work` calls on the lender's thread.
 #![expect(
     unsafe_code,
     reason = "owning the command handler would make a short script spend a sixth of its time on copies"
@@ -12,22 +12,30 @@ use std::ptr::NonNull;
 use crate::Calls;
 use crate::running::Shared;
 
-/// The command handler of the running script, if there is one.
-#[derive(Default)]
-pub(crate) struct BorrowedCalls(Option<NonNull<dyn Calls>>);
+/// The keys and the arguments of a script.
+pub(crate) type Given<'g> = (&'g [&'g [u8]], &'g [&'g [u8]]);
 
-// SAFETY: an interpreter moves to another thread only between runs, when there is no pointer.
+/// The command handler, keys and arguments of the running script, if there is one.
+#[derive(Default)]
+pub(crate) struct BorrowedCalls(Option<(NonNull<dyn Calls>, NonNull<Given<'static>>)>);
+
+// SAFETY: an interpreter moves to another thread only between runs, when there are no pointers.
 unsafe impl Send for BorrowedCalls {}
 
 impl BorrowedCalls {
     pub(crate) fn get(&mut self) -> Option<&mut dyn Calls> {
         // SAFETY: the pointer is valid while `lend` runs (see the module documentation). The reference cannot
-        // outlive the lock guard, and `lend` must take that lock before it returns.
-        self.0.map(|mut calls| unsafe { calls.as_mut() } as &mut dyn Calls)
+        // outlive the borrow of the run's state, which ends before `work` returns.
+        self.0.map(|(mut calls, _)| unsafe { calls.as_mut() } as &mut dyn Calls)
+    }
+
+    pub(crate) fn given(&self) -> Given<'_> {
+        // SAFETY: as in `get`. The return type shortens the erased lifetime to that borrow.
+        self.0.map(|(_, given)| unsafe { given.read() }).unwrap_or_default()
     }
 }
 
-/// Clears the pointer on drop, including after a panic.
+/// Clears the pointers on drop, including after a panic.
 struct Loan<'s>(&'s Shared);
 
 impl Drop for Loan<'_> {
@@ -43,7 +51,7 @@ impl Drop for Loan<'_> {
 pub(crate) fn lend<T>(
     running: &Shared,
     calls: &mut dyn Calls,
-    words: (&[&[u8]], &[&[u8]]),
+    words: Given<'_>,
     random: u64,
     work: impl FnOnce() -> T,
 ) -> T {
@@ -51,8 +59,8 @@ pub(crate) fn lend<T>(
     let calls = unsafe { std::mem::transmute::<NonNull<dyn Calls + '_>, NonNull<dyn Calls>>(calls.into()) };
     let _loan = Loan(running);
     let mut locked = running.lock();
-    locked.calls.0 = Some(calls);
-    locked.begin(words, random);
+    locked.calls.0 = Some((calls, NonNull::from(&words).cast()));
+    locked.begin(random);
     drop(locked);
     work()
 }

@@ -13,7 +13,7 @@ use crate::compiler::{CHUNK, Compiler};
 use crate::running::Shared;
 use crate::signals::{STOPPED, Signals, Stop};
 use crate::stack::{self, Context};
-use crate::{Calls, Script, ScriptError, Value, native};
+use crate::{Calls, Script, ScriptError, Value, json, msgpack, native};
 
 /// The number of Lua instructions between checks of the stop signal.
 const STOP_CHECK_INSTRUCTIONS: u32 = 1_000;
@@ -52,7 +52,7 @@ pub struct Interpreter {
     compiler: Compiler,
     /// The interpreter's C functions hold a pointer to this context. It must be the last field, so that it is
     /// dropped after `lua`.
-    _context: Box<Context>,
+    context: Box<Context>,
 }
 
 impl std::fmt::Debug for Interpreter {
@@ -83,10 +83,13 @@ impl Interpreter {
         let signals = Arc::new(Signals::default());
         let running = Shared::default();
         let compiler = Compiler::new(&lua, signals.clone())?;
-        let native = native::table(&lua, &running, &signals, compiler.clone(), limits.memory)?;
-        lua.load(include_str!("standard.lua")).set_name("=prelude").call::<()>(&native)?;
         let context = Context::new(running.clone(), signals.clone());
+        let native = native::table(&lua, &running, &signals, compiler.clone(), limits.memory)?;
+        json::add(&lua, &native, &running, &context)?;
+        msgpack::add(&lua, &native, &context)?;
+        lua.load(include_str!("standard.lua")).set_name("=prelude").call::<()>(&native)?;
         stack::replace_protected_calls(&lua, &context)?;
+        stack::replace_tonumber(&lua, &context)?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
         let (call, pcall) = stack::call_functions(&lua, &context)?;
         let prelude = prelude.call((native, call, pcall))?;
@@ -102,7 +105,7 @@ impl Interpreter {
         )?;
         lua.set_memory_limit(limits.memory)?;
         let (functions, random) = (BTreeMap::new(), RandomState::new().hash_one(0));
-        Ok(Self { lua, run, functions, running, signals, random, compiler, _context: context })
+        Ok(Self { lua, run, functions, running, signals, random, compiler, context })
     }
 
     /// The signals for stopping the running script.
@@ -174,21 +177,19 @@ impl Interpreter {
         };
         self.random = self.random.wrapping_mul(RANDOM_STEP).wrapping_add(1);
         self.signals.begin(within);
-        let result =
-            lend(&self.running, calls, words, self.random, || self.run.call::<(bool, mlua::Value)>(function));
+        let raised =
+            lend(&self.running, calls, words, self.random, || self.run.call::<mlua::Value>(function));
+        let result = self.running.lock().result.take();
         let is_out_of_memory = native::take_out_of_memory(&self.lua);
         if let Some(stop) = self.signals.stopped() {
-            let panic = self.running.lock().panic.take();
+            let panic = self.context.take_panic();
             return panic.map_or(Err(ScriptError::Stopped(stop)), |panic| resume_unwind(panic));
         }
-        let answer = match result.map_err(|error| failed(&error))? {
-            (true, mlua::Value::Integer(number)) => return Ok(Value::Int(number)),
-            (true, value) => Value::from_lua(&value, self.running.lock().version, &self.signals)
-                .map_err(ScriptError::ReplyTooLarge),
-            (false, _) if is_out_of_memory => Err(ScriptError::Memory),
-            (false, raised) => Err(raised_error(&raised, script)),
-        };
-        self.signals.stopped().map_or(answer, |stop| Err(ScriptError::Stopped(stop)))
+        match (result, raised.map_err(|error| failed(&error))?) {
+            (Some(result), _) => result.map_err(ScriptError::ReplyTooLarge),
+            (None, _) if is_out_of_memory => Err(ScriptError::Memory),
+            (None, raised) => Err(raised_error(&raised, script)),
+        }
     }
 }
 

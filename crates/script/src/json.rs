@@ -1,17 +1,36 @@
 //! The `cjson` library. Strings are treated as bytes, regardless of their encoding.
 
-use std::sync::Arc;
+use mlua::{Lua, Table, UserData, UserDataRef, UserDataRefMut, Value, Variadic};
 
-use mlua::{Lua, Table, UserData, UserDataRefMut, Value, Variadic};
-
-use crate::native::{MAX_ENCODED_BYTES, number, stoppable, string, text};
-use crate::number_text;
+use crate::library::{Buffered, Call, Library, Parent, Place, Results, Token, type_name};
+use crate::native::{MAX_ENCODED_BYTES, expected, failure, number, string, success, text};
+use crate::number::{put_general, put_integer, whole};
 use crate::running::Shared;
-use crate::signals::{Signals, StopCheck};
+use crate::signals::StopCheck;
+use crate::stack::{Context, Item, TableRef, library_function};
+
+/// The options that `encode` and `decode` can use.
+#[derive(Default)]
+pub(crate) struct Settings {
+    /// The options of `cjson` itself.
+    library: Options,
+    /// A copy of the options of the last instance that was selected.
+    selected: Options,
+}
+
+impl Settings {
+    /// The options for a call, whose second argument is true if it belongs to the selected instance.
+    fn of<'c>(call: &Call<'c>) -> &'c Options {
+        match call.arguments.get(1) {
+            Some(Item::Bool(true)) => &call.json.selected,
+            _ => &call.json.library,
+        }
+    }
+}
 
 /// Options that scripts can set. They last for one run.
 #[derive(Clone, Copy)]
-pub(crate) struct Options {
+struct Options {
     max_depth: usize,
     max_decode_depth: usize,
     digits: usize,
@@ -77,32 +96,26 @@ impl UserData for Options {}
 /// The options of an instance created by `cjson.new`; `None` for `cjson` itself.
 type Instance = Option<UserDataRefMut<Options>>;
 
-pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
+pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, context: &Context) -> mlua::Result<()> {
+    native.set("json_encode", library_function::<Encode>(lua, context)?)?;
+    native.set("json_decode", library_function::<Decode>(lua, context)?)?;
     native.set("json_options", lua.create_function(|_, ()| Ok(Options::default()))?)?;
     let own = running.clone();
-    let encode = stoppable(lua, signals, move |lua, (instance, value): (Instance, Value), stop| {
-        let options = instance.map_or_else(|| own.lock().json, |options| *options);
-        let mut out = Vec::new();
-        encode(&value, &options, 1, &mut out, stop)?;
-        string(lua, &out)
+    let select = lua.create_function(move |_, options: UserDataRef<Options>| {
+        own.lock().json.selected = *options;
+        Ok(true)
     })?;
-    native.set("json_encode", encode)?;
+    native.set("json_select", select)?;
     let own = running.clone();
-    let decode = stoppable(lua, signals, move |lua, (instance, value): (Instance, Option<Value>), stop| {
-        let max_depth = instance.map_or_else(|| own.lock().json, |options| *options).max_decode_depth;
-        Reader { lua, text: &text(value.as_ref())?, at: 0, max_depth, stop }.read()
-    })?;
-    native.set("json_decode", decode)?;
-    let own = running.clone();
-    let option = stoppable(lua, signals, move |lua, arguments: (Instance, String, Variadic<Value>), _| {
+    let option = lua.create_function(move |lua, arguments: (Instance, String, Variadic<Value>)| {
         let (mut instance, name, values) = arguments;
         let mut running = own.lock();
-        let options = instance.as_deref_mut().unwrap_or(&mut running.json);
-        if name == "encode_invalid_numbers" {
-            return options.invalid_numbers.configure(lua, values.first()).map(Some);
-        }
-        set(options, &name, &values)?;
-        Ok(values.first().cloned())
+        let options = instance.as_deref_mut().unwrap_or(&mut running.json.library);
+        let result = match name.as_str() {
+            "encode_invalid_numbers" => options.invalid_numbers.configure(lua, values.first()).map(Some),
+            _ => set(options, &name, &values).map(|()| values.first().cloned()),
+        };
+        result.map_or_else(|cause| failure(lua, &cause), |result| success(lua, result))
     })?;
     native.set("json_option", option)
 }
@@ -133,140 +146,195 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
     }
 }
 
-fn encode(
-    value: &Value,
-    options: &Options,
-    depth: usize,
-    out: &mut Vec<u8>,
-    stop: &StopCheck<'_>,
-) -> Result<(), String> {
-    stop.count_value()?;
-    if out.len() > MAX_ENCODED_BYTES {
-        return Err("Cannot serialise, the output is too long".to_owned());
+/// `cjson.encode`.
+struct Encode;
+
+impl Library for Encode {
+    type Results<'c> = Buffered;
+
+    fn call(call: Call<'_>, out: &mut Vec<u8>) -> Result<Buffered, String> {
+        let mut writer = Writer { options: Settings::of(&call), out, stop: call.stop };
+        writer.value(call.arguments.get(0).unwrap_or(Item::Nil), 1).map(|()| Buffered)
     }
-    match value {
-        Value::String(text) => encode_text(&text.as_bytes(), out),
-        Value::Integer(number) => encode_number(*number as f64, options, out)?,
-        Value::Number(number) => encode_number(*number, options, out)?,
-        Value::Boolean(is_true) => out.extend_from_slice(if *is_true { b"true" } else { b"false" }),
-        Value::Nil => out.extend_from_slice(b"null"),
-        Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
-        Value::Table(_) if depth > options.max_depth => {
-            return Err(format!("Cannot serialise, excessive depth ({depth})"));
-        }
-        Value::Table(table) => return encode_table(table, options, depth, out, stop),
-        other => return Err(format!("Cannot serialise {}: type not supported", other.type_name())),
-    }
-    Ok(())
 }
 
-fn encode_number(number: f64, options: &Options, out: &mut Vec<u8>) -> Result<(), String> {
-    match options.invalid_numbers {
-        InvalidNumbers::Rejected if !number.is_finite() => {
-            return Err("Cannot serialise number: must not be NaN or Inf".to_owned());
-        }
-        InvalidNumbers::AsNull if !number.is_finite() => out.extend_from_slice(b"null"),
-        _ => out.extend_from_slice(number_text(number, options.digits).as_bytes()),
-    }
-    Ok(())
+struct Writer<'w> {
+    options: &'w Options,
+    out: &'w mut Vec<u8>,
+    stop: &'w StopCheck<'w>,
 }
 
-fn encode_text(text: &[u8], out: &mut Vec<u8>) {
+impl Writer<'_> {
+    fn value(&mut self, value: Item<'_>, depth: usize) -> Result<(), String> {
+        self.stop.count_value()?;
+        if self.out.len() > MAX_ENCODED_BYTES {
+            return Err("Cannot serialise, the output is too long".to_owned());
+        }
+        match value {
+            Item::Text(text) => encode_text(text, self.out),
+            Item::Number(number) => self.number(number)?,
+            Item::Bool(is_true) => self.out.extend_from_slice(if is_true { b"true" } else { b"false" }),
+            Item::Nil | Item::Null => self.out.extend_from_slice(b"null"),
+            Item::Table(_) if depth > self.options.max_depth => {
+                return Err(format!("Cannot serialise, excessive depth ({depth})"));
+            }
+            Item::Table(table) => match self.list_length(table)? {
+                0 => self.object(table, depth + 1)?,
+                len => self.list(table, len, depth + 1)?,
+            },
+            other => return Err(format!("Cannot serialise {}: type not supported", type_name(other))),
+        }
+        Ok(())
+    }
+
+    fn number(&mut self, number: f64) -> Result<(), String> {
+        match self.options.invalid_numbers {
+            InvalidNumbers::Rejected if !number.is_finite() => {
+                return Err("Cannot serialise number: must not be NaN or Inf".to_owned());
+            }
+            InvalidNumbers::AsNull if !number.is_finite() => self.out.extend_from_slice(b"null"),
+            _ => put_general(number, self.options.digits, self.out),
+        }
+        Ok(())
+    }
+
+    /// The highest index of a table that is encoded as an array; 0 for other tables.
+    fn list_length(&self, table: TableRef<'_>) -> Result<usize, String> {
+        let (mut longest, mut count) = (0, 0_usize);
+        let is_list = table.all(|key, _| match key {
+            Item::Number(position) if position >= 1.0 && position.fract() == 0.0 => {
+                (longest, count) = (longest.max(position as usize), count + 1);
+                Ok(true)
+            }
+            _ => Ok(false),
+        })?;
+        let (ratio, short) = self.options.sparse;
+        let is_sparse = ratio > 0 && longest > count.saturating_mul(ratio) && longest > short;
+        if is_list && is_sparse && !self.options.converts_sparse {
+            return Err("Cannot serialise table: excessively sparse array".to_owned());
+        }
+        Ok(if is_list && !is_sparse { longest } else { 0 })
+    }
+
+    fn list(&mut self, table: TableRef<'_>, len: usize, depth: usize) -> Result<(), String> {
+        for place in 1..=len {
+            self.out.push(if place == 1 { b'[' } else { b',' });
+            table.element(place, |value| self.value(value, depth))?;
+        }
+        self.out.push(b']');
+        Ok(())
+    }
+
+    fn object(&mut self, table: TableRef<'_>, depth: usize) -> Result<(), String> {
+        self.out.push(b'{');
+        let start = self.out.len();
+        table.for_each(|key, value| {
+            if self.out.len() > start {
+                self.out.push(b',');
+            }
+            self.key(key)?;
+            self.out.push(b':');
+            self.value(value, depth)
+        })?;
+        self.out.push(b'}');
+        Ok(())
+    }
+
+    fn key(&mut self, key: Item<'_>) -> Result<(), String> {
+        match key {
+            Item::Text(text) => encode_text(text, self.out),
+            Item::Number(number) => {
+                self.out.push(b'"');
+                match whole(number) {
+                    Some(whole) => put_integer(whole, self.out),
+                    None => put_general(number, self.options.digits, self.out),
+                }
+                self.out.push(b'"');
+            }
+            _ => return Err("Cannot serialise table: table key must be a number or string".to_owned()),
+        }
+        Ok(())
+    }
+}
+
+fn encode_text(mut text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    for byte in text {
-        match byte {
-            b'"' | b'\\' | b'/' => out.extend_from_slice(&[b'\\', *byte]),
+    while let Some(at) = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | b'/' | 0..32 | 127)) {
+        out.extend_from_slice(&text[..at]);
+        match text[at] {
             8 => out.extend_from_slice(b"\\b"),
             b'\t' => out.extend_from_slice(b"\\t"),
             b'\n' => out.extend_from_slice(b"\\n"),
             12 => out.extend_from_slice(b"\\f"),
             b'\r' => out.extend_from_slice(b"\\r"),
-            0..32 | 127 => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
-            _ => out.push(*byte),
+            byte @ (0..32 | 127) => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
+            byte => out.extend_from_slice(&[b'\\', byte]),
         }
+        text = &text[at + 1..];
     }
+    out.extend_from_slice(text);
     out.push(b'"');
 }
 
-/// The highest index and the element count of an array-like table; `None` for other tables.
-fn list_length(table: &Table) -> Option<(usize, usize)> {
-    let (mut longest, mut count) = (0, 0);
-    for pair in table.pairs::<Value, Value>() {
-        let position = match pair.ok()?.0 {
-            Value::Integer(position) => position as f64,
-            Value::Number(position) => position,
-            _ => return None,
-        };
-        if position < 1.0 || position.fract() != 0.0 {
-            return None;
+/// `cjson.decode`.
+struct Decode;
+
+impl Library for Decode {
+    type Results<'c> = Reader<'c>;
+
+    fn call<'c>(call: Call<'c>, _: &mut Vec<u8>) -> Result<Reader<'c>, String> {
+        if let Some(Item::Nil) = call.arguments.get(0) {
+            return Err(expected("string", None));
         }
-        (longest, count) = (longest.max(position as usize), count + 1);
+        let max_depth = Settings::of(&call).max_decode_depth;
+        Ok(Reader { stop: call.stop, text: call.into_text()?, at: 0, max_depth })
     }
-    Some((longest, count))
 }
 
-fn encode_table(
-    table: &Table,
-    options: &Options,
-    depth: usize,
-    out: &mut Vec<u8>,
-    stop: &StopCheck<'_>,
-) -> Result<(), String> {
-    let failed = |cause: mlua::Error| cause.to_string();
-    if let Some((longest, count)) = list_length(table).filter(|(longest, _)| *longest > 0) {
-        let (ratio, short) = options.sparse;
-        let is_sparse = ratio > 0 && longest > count.saturating_mul(ratio) && longest > short;
-        if is_sparse && !options.converts_sparse {
-            return Err("Cannot serialise table: excessively sparse array".to_owned());
-        }
-        if !is_sparse {
-            out.push(b'[');
-            for place in 1..=longest {
-                if place > 1 {
-                    out.push(b',');
-                }
-                encode(&table.raw_get(place).map_err(failed)?, options, depth + 1, out, stop)?;
-            }
-            out.push(b']');
-            return Ok(());
-        }
-    }
-    out.push(b'{');
-    for (place, pair) in table.pairs::<Value, Value>().enumerate() {
-        let (key, value) = pair.map_err(failed)?;
-        if place > 0 {
-            out.push(b',');
-        }
-        match key {
-            Value::String(text) => encode_text(&text.as_bytes(), out),
-            Value::Integer(number) => out.extend_from_slice(format!("\"{number}\"").as_bytes()),
-            Value::Number(number) => {
-                out.extend_from_slice(format!("\"{}\"", number_text(number, options.digits)).as_bytes());
-            }
-            _ => return Err("Cannot serialise table: table key must be a number or string".to_owned()),
-        }
-        out.push(b':');
-        encode(&value, options, depth + 1, out, stop)?;
-    }
-    out.push(b'}');
-    Ok(())
-}
-
+#[derive(Clone, Copy)]
 struct Reader<'t> {
-    lua: &'t Lua,
     text: &'t [u8],
     at: usize,
     stop: &'t StopCheck<'t>,
     max_depth: usize,
 }
 
-impl Reader<'_> {
-    fn read(mut self) -> Result<Value, String> {
-        let value = self.value(1)?;
-        match self.peek() {
-            None => Ok(value),
-            Some(_) => Err(self.unexpected("the end")),
+impl Results for Reader<'_> {
+    #[inline]
+    fn next<'t>(&'t mut self, place: Place, buffer: &'t mut Vec<u8>) -> Result<Token<'t>, String> {
+        let is_first = place.index == 0;
+        match place.parent {
+            Parent::Results if is_first => {}
+            Parent::Results if self.peek().is_none() => return Ok(Token::End),
+            Parent::Results => return Err(self.unexpected("the end")),
+            Parent::List(_) if self.skip(b']') => return Ok(Token::End),
+            Parent::List(_) if is_first => {}
+            Parent::List(_) => self.require(b',', "comma or array end")?,
+            Parent::Map(_) if place.index % 2 == 1 => self.require(b':', "colon")?,
+            Parent::Map(_) if self.skip(b'}') => return Ok(Token::End),
+            Parent::Map(_) => {
+                if !is_first {
+                    self.require(b',', "comma or object end")?;
+                }
+                if self.peek() != Some(b'"') {
+                    return Err(self.unexpected("object key string"));
+                }
+            }
         }
+        self.value(place.depth + 1, buffer)
+    }
+}
+
+impl Reader<'_> {
+    /// Consumes the next byte that is not whitespace if it is `wanted`.
+    fn skip(&mut self, wanted: u8) -> bool {
+        let is_next = self.peek() == Some(wanted);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn require(&mut self, wanted: u8, expected: &str) -> Result<(), String> {
+        if self.skip(wanted) { Ok(()) } else { Err(self.unexpected(expected)) }
     }
 
     /// The next byte that is not whitespace.
@@ -297,23 +365,23 @@ impl Reader<'_> {
         format!("Expected {expected} but found {found} at character {}", self.at + 1)
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, String> {
+    fn value<'t>(&'t mut self, depth: usize, buffer: &'t mut Vec<u8>) -> Result<Token<'t>, String> {
         self.stop.count_value()?;
         match self.peek() {
             Some(b'{' | b'[') if depth > self.max_depth => {
                 Err(format!("Found too many nested data structures ({depth}) at character {}", self.at + 1))
             }
-            Some(b'{') => self.object(depth),
-            Some(b'[') => self.list(depth),
-            Some(b'"') => self
-                .string()
-                .and_then(|text| self.lua_result(self.lua.create_string(text).map(Value::String))),
-            Some(b'0'..=b'9' | b'-') => self.number(),
+            Some(bracket @ (b'{' | b'[')) => {
+                self.at += 1;
+                Ok(if bracket == b'{' { Token::Map(0) } else { Token::List(0) })
+            }
+            Some(b'"') => self.string(buffer).map(Token::Text),
+            Some(b'0'..=b'9' | b'-') => self.number().map(Token::Number),
             _ => {
                 for (word, value) in [
-                    (&b"true"[..], Value::Boolean(true)),
-                    (b"false", Value::Boolean(false)),
-                    (b"null", Value::NULL),
+                    (&b"true"[..], Token::Bool(true)),
+                    (b"false", Token::Bool(false)),
+                    (b"null", Token::Null),
                 ] {
                     if self.text[self.at..].starts_with(word) {
                         self.at += word.len();
@@ -325,11 +393,7 @@ impl Reader<'_> {
         }
     }
 
-    fn lua_result<T>(&self, lua_result: mlua::Result<T>) -> Result<T, String> {
-        lua_result.map_err(|cause| cause.to_string())
-    }
-
-    fn number(&mut self) -> Result<Value, String> {
+    fn number(&mut self) -> Result<f64, String> {
         let rest = &self.text[self.at..];
         let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
         let len = rest.iter().position(|byte| !is_part(byte)).unwrap_or(rest.len());
@@ -338,75 +402,30 @@ impl Reader<'_> {
             return Err(format!("Expected value but found invalid number at character {}", self.at + 1));
         };
         self.at += len;
-        Ok(Value::Number(number))
+        Ok(number)
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, String> {
-        let table = self.lua_result(self.lua.create_table())?;
+    /// Reads a string. It is copied to `buffer` only if it has escapes.
+    fn string<'t>(&'t mut self, buffer: &'t mut Vec<u8>) -> Result<&'t [u8], String> {
         self.at += 1;
-        if self.peek() == Some(b']') {
-            self.at += 1;
-            return Ok(Value::Table(table));
-        }
-        for place in 1.. {
-            let value = self.value(depth + 1)?;
-            self.lua_result(table.raw_set(place, value))?;
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b']') => break,
-                _ => return Err(self.unexpected("comma or array end")),
-            }
-        }
-        self.at += 1;
-        Ok(Value::Table(table))
-    }
-
-    fn object(&mut self, depth: usize) -> Result<Value, String> {
-        let table = self.lua_result(self.lua.create_table())?;
-        self.at += 1;
-        if self.peek() == Some(b'}') {
-            self.at += 1;
-            return Ok(Value::Table(table));
-        }
-        loop {
-            if self.peek() != Some(b'"') {
-                return Err(self.unexpected("object key string"));
-            }
-            let key = self.string()?;
-            if self.peek() != Some(b':') {
-                return Err(self.unexpected("colon"));
-            }
-            self.at += 1;
-            let value = self.value(depth + 1)?;
-            let key = self.lua_result(self.lua.create_string(key))?;
-            self.lua_result(table.raw_set(key, value))?;
-            match self.peek() {
-                Some(b',') => self.at += 1,
-                Some(b'}') => break,
-                _ => return Err(self.unexpected("comma or object end")),
-            }
-        }
-        self.at += 1;
-        Ok(Value::Table(table))
-    }
-
-    fn string(&mut self) -> Result<Vec<u8>, String> {
         let begun = self.at;
-        self.at += 1;
-        let mut text = Vec::new();
+        buffer.clear();
         loop {
-            let Some(byte) = self.text.get(self.at).copied() else {
+            let rest = &self.text[self.at..];
+            let Some(len) = memchr::memchr2(b'"', b'\\', rest) else {
                 return Err(format!(
-                    "Expected value but found unexpected end of string at character {}",
-                    begun + 1
+                    "Expected value but found unexpected end of string at character {begun}"
                 ));
             };
-            self.at += 1;
-            match byte {
-                b'"' => return Ok(text),
-                b'\\' => self.escaped(&mut text)?,
-                _ => text.push(byte),
+            self.at += len + 1;
+            if rest[len] == b'"' && buffer.is_empty() {
+                return Ok(&rest[..len]);
             }
+            buffer.extend_from_slice(&rest[..len]);
+            if rest[len] == b'"' {
+                return Ok(buffer);
+            }
+            self.escaped(buffer)?;
         }
     }
 

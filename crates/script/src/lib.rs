@@ -31,6 +31,7 @@ mod borrowed_calls;
 mod compiler;
 mod interpreter;
 mod json;
+mod library;
 mod msgpack;
 mod native;
 mod number;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use mlua::{FromLuaMulti, Function, IntoLua, Lua, Table, Value, Variadic};
 
 use crate::compiler::{CHUNK, Compiler};
+use crate::number::whole;
 use crate::running::{Running, Shared};
 use crate::script::sha1hex;
 use crate::signals::{STOPPED, Signals, StopCheck};
-use crate::{bit, json, msgpack, number_text, pack, search};
+use crate::{bit, number_text, pack, search};
 
 /// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("7.4.0", 0x0007_0400);
@@ -63,31 +64,38 @@ pub(crate) fn multiple_results(lua: &Lua, results: Result<Vec<Value>, String>) -
     }
 }
 
+/// The error for an argument of the wrong type, or a missing one.
+pub(crate) fn expected(wanted: &str, found: Option<&str>) -> String {
+    format!("bad argument ({wanted} expected, got {})", found.unwrap_or("no value"))
+}
+
+/// Converts a string that was passed in place of a number.
+pub(crate) fn parse_number(text: &[u8]) -> Result<f64, String> {
+    let number = str::from_utf8(text).ok().and_then(|text| text.trim().parse().ok());
+    number.ok_or_else(|| expected("number", Some("string")))
+}
+
+/// Converts a number that was passed in place of a string.
+pub(crate) fn number_argument(number: f64) -> String {
+    whole(number).map_or_else(|| number_text(number, 14), |whole| whole.to_string())
+}
+
 /// Converts a number or a numeric string.
 pub(crate) fn number(value: Option<&Value>) -> Result<f64, String> {
-    let found = match value {
-        Some(Value::Integer(number)) => return Ok(*number as f64),
-        Some(Value::Number(number)) => return Ok(*number),
-        Some(Value::String(text)) => {
-            if let Some(number) = text.to_str().ok().and_then(|text| text.trim().parse().ok()) {
-                return Ok(number);
-            }
-            "string"
-        }
-        Some(other) => other.type_name(),
-        None => "no value",
-    };
-    Err(format!("bad argument (number expected, got {found})"))
+    match value {
+        Some(Value::Integer(number)) => Ok(*number as f64),
+        Some(Value::Number(number)) => Ok(*number),
+        Some(Value::String(text)) => parse_number(&text.as_bytes()),
+        other => Err(expected("number", other.map(Value::type_name))),
+    }
 }
 
 /// The bytes of an argument.
 pub(crate) fn text(value: Option<&Value>) -> Result<Vec<u8>, String> {
     match value {
         Some(Value::String(text)) => Ok(text.as_bytes().to_vec()),
-        Some(Value::Integer(number)) => Ok(number.to_string().into_bytes()),
-        Some(Value::Number(number)) => Ok(number_text(*number, 14).into_bytes()),
-        Some(other) => Err(format!("bad argument (string expected, got {})", other.type_name())),
-        None => Err("bad argument (string expected, got no value)".to_owned()),
+        Some(Value::Integer(_) | Value::Number(_)) => Ok(number_argument(number(value)?).into_bytes()),
+        other => Err(expected("string", other.map(Value::type_name))),
     }
 }
 
@@ -136,7 +144,7 @@ pub(crate) fn string(lua: &Lua, bytes: &[u8]) -> Result<mlua::LuaString, String>
     lua.create_string(bytes).map_err(|_| out_of_memory(lua).to_owned())
 }
 
-/// The table of all native functions. `memory` is the interpreter's memory limit in bytes.
+/// The table of the native functions that use `mlua`. `memory` is the interpreter's memory limit in bytes.
 pub(crate) fn table(
     lua: &Lua,
     running: &Shared,
@@ -192,42 +200,25 @@ pub(crate) fn table(
     };
     native.set("log", lua.create_function(log)?)?;
     search::add(lua, &native, signals, memory)?;
-    add_libraries(lua, &native, running, signals)?;
+    add_libraries(lua, &native, signals)?;
     Ok(native)
 }
 
-/// Packs values into a string.
-type Pack = fn(&[Value], &StopCheck<'_>) -> Result<Vec<u8>, String>;
-/// Unpacks values from a string.
-type Unpack = fn(&Lua, &[Value], &StopCheck<'_>) -> Result<Vec<Value>, String>;
-
-/// Adds the native functions of the `bit`, `cjson`, `cmsgpack` and `struct` libraries.
-fn add_libraries(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
+/// Adds the native functions of the `bit` and `struct` libraries.
+fn add_libraries(lua: &Lua, native: &Table, signals: &Arc<Signals>) -> mlua::Result<()> {
     for name in bit::NAMES {
         let run = move |lua: &Lua, arguments| bit::call(lua, name, &arguments);
         native.set(format!("bit_{name}"), lua.create_function(run)?)?;
     }
-    json::add(lua, native, running, signals)?;
-    let packing: [(&str, Pack); 2] = [("msgpack_pack", msgpack::pack), ("struct_pack", pack::pack)];
-    for (name, pack) in packing {
-        let packed = stoppable(lua, signals, move |lua, arguments: Variadic<Value>, stop| {
-            string(lua, &pack(&arguments, stop)?)
-        })?;
-        native.set(name, packed)?;
-    }
-    let unpacking: [(&str, Unpack); 4] = [
-        ("msgpack_unpack", msgpack::unpack),
-        ("msgpack_unpack_limit", msgpack::unpack_limit),
-        ("msgpack_unpack_one", msgpack::unpack_one),
-        ("struct_unpack", pack::unpack),
-    ];
-    for (name, unpack) in unpacking {
-        let signals = signals.clone();
-        let unpacked = move |lua: &Lua, arguments: Variadic<Value>| {
-            multiple_results(lua, unless_stopped(&signals, |stop| unpack(lua, &arguments, stop)))
-        };
-        native.set(name, lua.create_function(unpacked)?)?;
-    }
+    let packed = stoppable(lua, signals, |lua, arguments: Variadic<Value>, stop| {
+        string(lua, &pack::pack(&arguments, stop)?)
+    })?;
+    native.set("struct_pack", packed)?;
+    let own = signals.clone();
+    let unpacked = move |lua: &Lua, arguments: Variadic<Value>| {
+        multiple_results(lua, unless_stopped(&own, |stop| pack::unpack(lua, &arguments, stop)))
+    };
+    native.set("struct_unpack", lua.create_function(unpacked)?)?;
     native.set(
         "struct_size",
         stoppable(lua, signals, |_, arguments: Variadic<Value>, _| pack::size(&arguments))?,

@@ -1,4 +1,34 @@
-//! Formats numbers like C's `%.*g`, as Lua and its libraries do.
+//! Converts between numbers and text as Lua and its libraries do, which format like C's `%.*g`.
+
+use core::fmt::NumBuffer;
+
+/// The number as an integer, unless the conversion would change it. Negative zero is not an integer.
+pub(crate) fn whole(value: f64) -> Option<i64> {
+    let whole = value as i64;
+    // The cast saturates, and `i64::MAX` rounds up to 2^63.
+    ((whole as f64).to_bits() == value.to_bits() && whole != i64::MAX).then_some(whole)
+}
+
+/// Parses 1 to 15 decimal digits, whose value a Lua number holds exactly.
+pub(crate) fn parse_digits(text: &[u8]) -> Option<f64> {
+    let is_exact = (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit);
+    is_exact.then(|| text.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')) as f64)
+}
+
+/// Appends an integer in decimal.
+pub(crate) fn put_integer(value: i64, out: &mut Vec<u8>) {
+    out.extend_from_slice(value.format_into(&mut NumBuffer::new()).as_bytes());
+}
+
+/// Appends the text that [`general`] returns.
+pub(crate) fn put_general(value: f64, digits: usize, out: &mut Vec<u8>) {
+    match whole(value) {
+        Some(whole) if (whole.unsigned_abs().checked_ilog10().unwrap_or(0) as usize) < digits => {
+            put_integer(whole, out);
+        }
+        _ => out.extend_from_slice(general(value, digits).as_bytes()),
+    }
+}
 
 /// Formats a number with `digits` significant digits (at least 1) and no trailing zeros. Uses an exponent if
 /// the number is very small or has more digits than that.
@@ -55,6 +85,18 @@ mod tests {
             (1.5e300, 17, "1.5000000000000001e+300"),
         ] {
             assert_eq!(general(value, digits), text);
+        }
+    }
+
+    #[test]
+    fn integers_follow_the_general_format() {
+        let powers = (0..20).map(|power| 10_f64.powi(power)).chain([2_f64.powi(53), 2_f64.powi(63)]);
+        for value in powers.flat_map(|power| [power - 1.0, power, -power, -(power - 1.0)]) {
+            for digits in 1..=17 {
+                let mut out = Vec::new();
+                put_general(value, digits, &mut out);
+                assert_eq!(String::from_utf8(out).unwrap(), general(value, digits));
+            }
         }
     }
 }

@@ -57,6 +57,21 @@ local function raising_list(call)
     end
 end
 
+-- The error level is 3 because this function is reached by a tail call, which counts as a stack level.
+local function results(ok, ...)
+    if not ok then
+        error((...), 3)
+    end
+    return ...
+end
+
+-- Like `raising_list`, for a native function that returns its results without a list.
+local function raising_all(call)
+    return function(...)
+        return results(call(...))
+    end
+end
+
 local base = {
     _VERSION = _VERSION,
     assert = assert,
@@ -212,9 +227,13 @@ end
 -- The `cjson` library with these options, or with the run's options if `options` is nil.
 local function json_library(options)
     local function bound(call)
-        return raising(function(...)
-            return call(options, ...)
-        end)
+        return function(value)
+            local ok, result = call(value, options and native.json_select(options))
+            if not ok then
+                error(result, 2)
+            end
+            return result
+        end
     end
     local cjson = {
         _NAME = 'cjson',
@@ -241,9 +260,9 @@ libraries.cjson = json_library(nil)
 libraries.cmsgpack = {
     _NAME = 'cmsgpack',
     pack = raising(native.msgpack_pack),
-    unpack = raising_list(native.msgpack_unpack),
-    unpack_limit = raising_list(native.msgpack_unpack_limit),
-    unpack_one = raising_list(native.msgpack_unpack_one),
+    unpack = raising_all(native.msgpack_unpack),
+    unpack_limit = raising_all(native.msgpack_unpack_limit),
+    unpack_one = raising_all(native.msgpack_unpack_one),
 }
 
 libraries.struct = {

@@ -1,12 +1,11 @@
 //! The state of the current run, shared by all functions of its interpreter.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use crate::borrowed_calls::BorrowedCalls;
-use crate::words::Words;
+use crate::words::{MAX_IDLE_CAPACITY, Words};
 use crate::{Value, json};
 
 /// The state of one run. The buffers are reused across runs.
@@ -16,31 +15,32 @@ pub(crate) struct Running {
     /// The protocol version in which the script wants replies.
     pub(crate) version: u8,
     pub(crate) random: u64,
-    pub(crate) json: json::Options,
-    /// The keys, followed by the arguments.
-    pub(crate) given: Words,
-    pub(crate) keys: usize,
+    pub(crate) json: json::Settings,
     pub(crate) has_called: bool,
     /// The command that the script calls.
     pub(crate) words: Words,
     /// The reply to the current command.
     pub(crate) reply: Option<Value>,
-    /// The payload of a panic in a command. The panic resumes after the script ends.
-    pub(crate) panic: Option<Box<dyn Any + Send>>,
+    /// The output or the scratch space of the current library function.
+    pub(crate) buffer: Vec<u8>,
+    /// See [`Call::digits`](crate::library::Call::digits).
+    pub(crate) digits: String,
+    /// The result of a script that has returned, or the limit that it exceeds.
+    pub(crate) result: Option<Result<Value, String>>,
 }
 
 pub(crate) type Shared = Arc<Mutex<Running>>;
 
 impl Running {
-    pub(crate) fn begin(&mut self, (keys, arguments): (&[&[u8]], &[&[u8]]), random: u64) {
-        (self.version, self.random, self.json) = (2, random, json::Options::default());
-        (self.keys, self.has_called) = (keys.len(), false);
-        keys.iter().chain(arguments).for_each(|word| self.given.push(word));
+    pub(crate) fn begin(&mut self, random: u64) {
+        (self.version, self.random, self.json) = (2, random, json::Settings::default());
+        self.has_called = false;
     }
 
     pub(crate) fn end(&mut self) {
-        self.given.clear();
         self.words.clear();
         self.reply = None;
+        self.buffer.clear();
+        self.buffer.shrink_to(MAX_IDLE_CAPACITY);
     }
 }

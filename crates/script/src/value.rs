@@ -1,8 +1,7 @@
 //! The values exchanged with scripts: command replies and script results.
 
-use mlua::{LuaString, Table};
-
 use crate::signals::{Signals, StopCheck};
+use crate::stack::{Field, Item, TableRef};
 
 /// Maximum nesting depth of a script's result.
 const MAX_DEPTH: usize = 100;
@@ -37,17 +36,24 @@ pub enum Value {
     Bool(bool),
 }
 
-/// The size of a result so far.
-struct Size<'s> {
+impl Value {
+    /// Converts a script's return value.
+    pub(crate) fn from_lua(value: Item<'_>, version: u8, signals: &Signals) -> Result<Self, String> {
+        Conversion { version, elements: 0, bytes: 0, stop: StopCheck::new(signals) }.value(value, 0)
+    }
+}
+
+/// The conversion of a result, with its size so far.
+struct Conversion<'s> {
+    version: u8,
     elements: usize,
     bytes: usize,
     stop: StopCheck<'s>,
 }
 
-impl Size<'_> {
+impl Conversion<'_> {
     /// Copies a string and adds its length to the result's size.
-    fn copy(&mut self, text: &LuaString) -> Result<Vec<u8>, String> {
-        let text = text.as_bytes();
+    fn copy(&mut self, text: &[u8]) -> Result<Vec<u8>, String> {
         self.bytes += text.len();
         if self.bytes > MAX_TOTAL_BYTES {
             return Err("the script's reply has too many bytes (limit: 512 MiB)".to_owned());
@@ -55,65 +61,61 @@ impl Size<'_> {
         self.stop.count(text.len())?;
         Ok(text.to_vec())
     }
-}
 
-impl Value {
-    /// Converts a script's return value.
-    pub(crate) fn from_lua(value: &mlua::Value, version: u8, signals: &Signals) -> Result<Self, String> {
-        Self::at_depth(value, version, 0, &mut Size { elements: 0, bytes: 0, stop: StopCheck::new(signals) })
-    }
-
-    fn at_depth(value: &mlua::Value, version: u8, depth: usize, size: &mut Size<'_>) -> Result<Self, String> {
-        size.stop.count_value()?;
-        size.elements += 1;
-        if size.elements > MAX_ELEMENTS {
+    fn value(&mut self, value: Item<'_>, depth: usize) -> Result<Value, String> {
+        self.stop.count_value()?;
+        self.elements += 1;
+        if self.elements > MAX_ELEMENTS {
             return Err("the script's reply has too many elements (limit: 4194304)".to_owned());
         }
         if depth > MAX_DEPTH {
             return Err("reached lua stack limit".to_owned());
         }
         Ok(match value {
-            mlua::Value::String(text) => Self::Bulk(size.copy(text)?),
-            mlua::Value::Integer(number) => Self::Int(*number),
-            mlua::Value::Number(number) => Self::Int(*number as i64),
-            mlua::Value::Boolean(is_true) if version == 3 => Self::Bool(*is_true),
-            mlua::Value::Boolean(true) => Self::Int(1),
-            mlua::Value::Table(table) => return Self::of_table(table, version, depth, size),
-            _ => Self::Nil,
+            Item::Text(text) => Value::Bulk(self.copy(text)?),
+            Item::Number(number) => Value::Int(number as i64),
+            Item::Bool(is_true) if self.version == 3 => Value::Bool(is_true),
+            Item::Bool(true) => Value::Int(1),
+            Item::Table(table) => return self.table(table, depth + 1),
+            _ => Value::Nil,
         })
     }
 
-    fn of_table(table: &Table, version: u8, depth: usize, size: &mut Size<'_>) -> Result<Self, String> {
-        let field = |name: &str| table.raw_get::<mlua::Value>(name).unwrap_or(mlua::Value::Nil);
-        if let mlua::Value::String(text) = field("err") {
-            return Ok(Self::Error(size.copy(&text)?));
-        }
-        if let mlua::Value::String(text) = field("ok") {
-            return Ok(Self::Status(size.copy(&text)?));
-        }
-        match field("double") {
-            mlua::Value::Number(number) => return Ok(Self::Double(number)),
-            mlua::Value::Integer(number) => return Ok(Self::Double(number as f64)),
-            _ => {}
-        }
-        let mut below = |value: &mlua::Value| Self::at_depth(value, version, depth + 1, size);
-        if let mlua::Value::Table(map) = field("map") {
-            let pairs = map.pairs::<mlua::Value, mlua::Value>().flatten();
-            return pairs
-                .map(|(key, value)| Ok((below(&key)?, below(&value)?)))
-                .collect::<Result<_, _>>()
-                .map(Self::Map);
-        }
-        if let mlua::Value::Table(set) = field("set") {
-            let members = set.pairs::<mlua::Value, mlua::Value>().flatten();
-            return members.map(|(member, _)| below(&member)).collect::<Result<_, _>>().map(Self::Set);
-        }
-        let mut values = Vec::new();
-        loop {
-            match table.raw_get::<mlua::Value>(values.len() + 1) {
-                Ok(mlua::Value::Nil) | Err(_) => return Ok(Self::Array(values)),
-                Ok(value) => values.push(below(&value)?),
+    /// Converts a table whose contents are at `depth`.
+    fn table(&mut self, table: TableRef<'_>, depth: usize) -> Result<Value, String> {
+        for field in [Field::Err, Field::Ok, Field::Double, Field::Map, Field::Set] {
+            if let Some(value) = table.field(field, |value| self.typed(field, value, depth))? {
+                return Ok(value);
             }
         }
+        let mut values = Vec::new();
+        while table.element(values.len() + 1, |value| match value {
+            Item::Nil => Ok(false),
+            value => self.value(value, depth).map(|value| values.push(value)).map(|()| true),
+        })? {}
+        Ok(Value::Array(values))
+    }
+
+    /// The reply that a field stands for; `None` if its value has the wrong type.
+    fn typed(&mut self, field: Field, value: Item<'_>, depth: usize) -> Result<Option<Value>, String> {
+        Ok(Some(match (field, value) {
+            (Field::Err, Item::Text(text)) => Value::Error(self.copy(text)?),
+            (Field::Ok, Item::Text(text)) => Value::Status(self.copy(text)?),
+            (Field::Double, Item::Number(number)) => Value::Double(number),
+            (Field::Map, Item::Table(map)) => {
+                let mut pairs = Vec::new();
+                map.for_each(|key, value| {
+                    pairs.push((self.value(key, depth)?, self.value(value, depth)?));
+                    Ok(())
+                })?;
+                Value::Map(pairs)
+            }
+            (Field::Set, Item::Table(set)) => {
+                let mut members = Vec::new();
+                set.for_each(|member, _| self.value(member, depth).map(|member| members.push(member)))?;
+                Value::Set(members)
+            }
+            _ => return Ok(None),
+        }))
     }
 }

@@ -1,7 +1,9 @@
 //! Byte strings stored contiguously in one reusable buffer.
 
+use crate::number::{put_general, put_integer};
+
 /// Maximum capacity in bytes that an empty buffer retains.
-const MAX_IDLE_CAPACITY: usize = 64 << 10;
+pub(crate) const MAX_IDLE_CAPACITY: usize = 64 << 10;
 
 /// The words of a command, or the keys and arguments of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +53,17 @@ impl Words {
 
     pub(crate) fn push(&mut self, word: &[u8]) {
         self.bytes.extend_from_slice(word);
+        self.ends.push(self.bytes.len());
+    }
+
+    /// Adds a number as a command argument, without losing precision.
+    pub(crate) fn push_number(&mut self, number: f64) {
+        let whole = number as i64;
+        if whole as f64 == number {
+            put_integer(whole, &mut self.bytes);
+        } else {
+            put_general(number, 17, &mut self.bytes);
+        }
         self.ends.push(self.bytes.len());
     }
 

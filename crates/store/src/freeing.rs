@@ -72,9 +72,7 @@ pub(crate) fn free(garbage: impl Send + 'static, bytes: usize) {
     let mut waiting = WAITING.lock();
     if let Some(garbage) = waiting.push(Box::new(garbage), bytes) {
         drop(waiting);
-        let before = IS_FREEING.replace(true);
-        drop(garbage);
-        return IS_FREEING.set(before);
+        return inline(|| drop(garbage));
     }
     if !std::mem::replace(&mut waiting.has_thread, true) {
         drop(waiting);
@@ -85,10 +83,14 @@ pub(crate) fn free(garbage: impl Send + 'static, bytes: usize) {
 }
 
 fn free_all() {
+    inline(|| std::iter::from_fn(next).for_each(drop));
+}
+
+/// Frees on this thread whatever `work` drops. That is cheap for a changed copy of a stored collection, because the two
+/// share all but the changed paths.
+pub(crate) fn inline(work: impl FnOnce()) {
     let before = IS_FREEING.replace(true);
-    while let Some(garbage) = next() {
-        drop(garbage);
-    }
+    work();
     IS_FREEING.set(before);
 }
 
@@ -104,7 +106,7 @@ mod tests {
     use crate::collection::{Collection, Hash};
     use crate::copy::{TableOptions, TableReplica};
     use crate::kind::Kind;
-    use crate::{ManualClock, Op, Row, Store, StoreConfig, TableId};
+    use crate::{ManualClock, Op, Overlay, Row, Store, StoreConfig, TableId};
 
     /// Counts the values that this thread passes to the background thread while `during` runs.
     fn left(during: impl FnOnce()) -> usize {
@@ -128,6 +130,19 @@ mod tests {
         assert_eq!(left(|| drop(large)), 0);
         assert_eq!(left(|| drop(other)), 1);
         assert_eq!(left(|| drop(small)), 0);
+    }
+
+    #[test]
+    fn an_overlay_frees_its_copy_of_a_large_hash_itself() {
+        let (stored, table) = (row(2 * BACKGROUND_FREE_MIN), TableId(1));
+        let changed = || {
+            let mut overlay = Overlay::default();
+            overlay.load(table, b"h", Some(stored.clone()));
+            let op = Op::FieldIncrement { key: b"h"[..].into(), field: b"n"[..].into(), by: 1 };
+            overlay.apply(table, Kind::Set, &op, 1).unwrap();
+            overlay
+        };
+        assert_eq!([left(|| changed().release_rows()), left(|| drop(changed()))], [0, 0]);
     }
 
     fn fill(store: &Store, copy: &TableReplica, rows: usize) {

@@ -7,20 +7,23 @@
 mod slot;
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use smallvec::SmallVec;
 
 use crate::apply::apply;
 use crate::commit::Check;
 use crate::event::TableId;
+use crate::freeing;
 use crate::kind::Kind;
 use crate::op::{Op, OpError, Outcome};
 use crate::row::Row;
 use crate::row_slot::RowSlot;
 use slot::OverlaySlot;
 
-/// Up to this many entries are searched linearly; most transactions touch a few rows.
-const LINEAR_MAX: usize = 8;
+/// Up to this many entries are searched linearly, which is faster than hashing their keys.
+const LINEAR_MAX: usize = 32;
 
 type Key = SmallVec<u8, 24>;
 
@@ -77,6 +80,8 @@ pub struct Overlay {
     entries: SmallVec<OverlayEntry, 2>,
     /// An index into `entries`, built when there are more than `LINEAR_MAX` of them.
     positions: Option<HashMap<(TableId, Key), usize>>,
+    /// The position that was last found or added. One operation looks up its key several times.
+    recent: AtomicUsize,
     /// Tables that were cleared, and how often.
     generations: Vec<(TableId, u32)>,
     /// Swapped tables, each paired with the table that stores its rows.
@@ -99,10 +104,16 @@ impl Overlay {
     #[must_use]
     #[inline]
     pub fn position(&self, table: TableId, key: &[u8]) -> Option<usize> {
-        match &self.positions {
-            None => self.entries.iter().position(|entry| entry.table == table && *entry.key == *key),
-            Some(positions) => positions.get(&(table, Key::from(key))).copied(),
+        let is_wanted = |entry: &OverlayEntry| entry.table == table && *entry.key == *key;
+        let recent = self.recent.load(Relaxed);
+        if self.entries.get(recent).is_some_and(is_wanted) {
+            return Some(recent);
         }
+        let found = match &self.positions {
+            None => self.entries.iter().position(is_wanted),
+            Some(positions) => positions.get(&(table, Key::from(key))).copied(),
+        };
+        found.inspect(|position| self.recent.store(*position, Relaxed))
     }
 
     /// The entry of a key.
@@ -119,6 +130,7 @@ impl Overlay {
         }
         let (position, key) = (self.entries.len(), Key::from(key));
         self.entries.push(OverlayEntry { table, key, seen: None, state: State::Unknown, generation: 0 });
+        *self.recent.get_mut() = position;
         if position >= LINEAR_MAX {
             self.index_new_entries();
         }
@@ -174,7 +186,18 @@ impl Overlay {
     /// Drops all cached rows but keeps the [`checks`](Self::checks). Call this before committing, because a
     /// commit can update a row in place only if nothing else references it.
     pub fn release_rows(&mut self) {
-        self.entries.iter_mut().for_each(|entry| entry.state = State::Unknown);
+        for entry in &mut self.entries {
+            match std::mem::take(&mut entry.state) {
+                State::Written(Some(row)) if row.as_collection().is_some() => freeing::inline(|| drop(row)),
+                other => drop(other),
+            }
+        }
+    }
+}
+
+impl Drop for Overlay {
+    fn drop(&mut self) {
+        self.release_rows();
     }
 }
 

@@ -3,12 +3,17 @@
 use std::borrow::Cow;
 
 use mnemon_script::Value;
+use mnemon_store::Collection;
 
-use crate::answer::Answer;
+use crate::answer::{Answer, HashPart};
 use crate::protocol::{DecodeLimits, Reply, Version, decode};
+
+/// Larger answers pass through the decoder, which limits their size.
+const DIRECT_BYTES_MAX: usize = 1 << 20;
 
 /// Converts an answer to a script value for the given protocol version.
 pub(crate) fn value_of(answer: Answer, version: Version) -> Value {
+    let is_small = answer.weight() <= DIRECT_BYTES_MAX;
     match answer {
         Answer::Int(number) => Value::Int(number),
         Answer::Body(row) => Value::Bulk(row.body().to_vec()),
@@ -18,6 +23,21 @@ pub(crate) fn value_of(answer: Answer, version: Version) -> Value {
         Answer::Reply(Reply::Null | Reply::NullArray) => Value::Nil,
         Answer::Reply(Reply::Error(text)) => Value::Error(text.into_owned().into_bytes()),
         Answer::Reply(Reply::Bulk(bytes)) => Value::Bulk(bytes),
+        Answer::Reply(Reply::Int(number)) => Value::Int(number),
+        Answer::Reply(Reply::Array(items)) => {
+            Value::Array(items.into_iter().map(|item| value_of(item.into(), version)).collect())
+        }
+        Answer::All(answers) if is_small => {
+            Value::Array(answers.into_iter().map(|answer| value_of(answer, version)).collect())
+        }
+        Answer::Hash(ref row, HashPart::All)
+            if is_small
+                && version == Version::Resp2
+                && let mnemon_store::Value::Collection(Collection::Hash(hash)) = row.value() =>
+        {
+            let pairs = hash.iter().map(|element| [element.field().to_vec(), element.value().to_vec()]);
+            Value::Array(pairs.flatten().map(Value::Bulk).collect())
+        }
         other => match decode(&other.to_bytes(version), &DecodeLimits::default()) {
             Ok(Some((reply, _))) => value_of_reply(reply),
             _ => Value::Error(

@@ -377,3 +377,34 @@ fn a_command_takes_as_many_arguments_as_unpack_returns() {
     let script = "local t = {} for i = 1, 7999 do t[i] = i end return redis.pcall('X', 'k', unpack(t)).err";
     assert_eq!(text(script), "ERR no such command");
 }
+
+/// Replies to every command with the same value; panics if there is none.
+struct Fixed(Option<Value>);
+
+impl Calls for Fixed {
+    fn call(&mut self, _: &Words, _: u8) -> Value {
+        self.0.clone().expect("the command failed")
+    }
+}
+
+#[test]
+fn nested_replies_pass_through_a_script() {
+    let script = Script::new(b"redis.setresp(3) return redis.call('X')").unwrap();
+    let mut reply = Value::Array(vec![
+        Value::Status(b"OK".to_vec()),
+        Value::Error(b"ERR x".to_vec()),
+        Value::Double(0.5),
+        Value::Set(vec![Value::Bulk(vec![0, 255])]),
+    ]);
+    for _ in 0..40 {
+        reply = Value::Map(vec![(Value::Int(1), Value::Array(vec![Value::Bool(false), reply]))]);
+    }
+    assert_eq!(interpreter().run(&script, &[], &[], &mut Fixed(Some(reply.clone()))), Ok(reply));
+}
+
+#[test]
+#[should_panic = "the command failed"]
+fn a_script_cannot_catch_a_panic_in_a_command() {
+    let script = Script::new(b"pcall(redis.call, 'X') return 1").unwrap();
+    let _ = interpreter().run(&script, &[], &[], &mut Fixed(None));
+}

@@ -61,6 +61,18 @@ fn guarded_functions_match_standard_lua() {
 }
 
 #[test]
+fn tonumber_matches_standard_lua() {
+    let mut interpreter = interpreter();
+    let digits = (0..22).map(|len| format!("'{}'", "9".repeat(len)));
+    let others =
+        ["'007'", "'-0'", "' 1'", "'1x'", "'0x10'", "'1e2'", "'1\\0'", "'11', 2", "'1', 99", "{}", ""];
+    for arguments in digits.chain(others.map(String::from)) {
+        let call = format!("local n = tonumber({arguments}) return n and ('%.17g'):format(n)");
+        assert_same_as_lua(&mut interpreter, &format!("return try(function() {call} end)"), &[]);
+    }
+}
+
+#[test]
 fn no_extreme_number_crashes_or_hangs_a_function() {
     let numbers = [
         "0", "1", "-1", "2^31-2", "2^31-1", "2^31", "2-2^31", "-2^31", "2^32", "2^63", "-2^63", "1/0", "0/0",

@@ -73,6 +73,16 @@ fn encoding_and_answering_stop() {
 }
 
 #[test]
+fn decoding_stops() {
+    for (input, decode) in [
+        ("'[' .. ('1,'):rep(1e5) .. '1]'", "cjson.decode"),
+        (r"'\220\255\255' .. ('\1'):rep(65535)", "cmsgpack.unpack"),
+    ] {
+        assert_stops(&format!("local s = {input} while true do {decode}(s) end"));
+    }
+}
+
+#[test]
 fn compiling_stops() {
     assert_stops("loadstring('local a return a' .. (' and a'):rep(5e5))");
     let error = run(&format!("local a return a{}", " and a".repeat(500_000))).unwrap_err();
