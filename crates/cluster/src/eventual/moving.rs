@@ -28,8 +28,12 @@ impl GroupController {
         let current =
             || self.catalog.directory().eventual_partition(group).ok_or("the partition was dropped");
         let before = current()?;
-        let present = self.replicas_of(&before).into_iter().filter(|replica| !is_lost(replica.node));
-        let present: Vec<String> = present.map(|replica| replica.name).collect();
+        let (lost, present): (Vec<Remote>, Vec<Remote>) =
+            self.replicas_of(&before).into_iter().partition(|replica| is_lost(replica.node));
+        if self.has_rows_only_on(&lost, &present).await {
+            return Err("only an unreachable node may have the rows; wait for it, or remove it".to_owned());
+        }
+        let present: Vec<String> = present.into_iter().map(|replica| replica.name).collect();
         let new = nodes.iter().filter(|node| !present.contains(node));
         self.place_on(&before, &present.iter().chain(new).cloned().collect::<Vec<_>>()).await?;
         let between = current()?;

@@ -12,6 +12,7 @@ use mnemon_replica::MemberId;
 use mnemon_store::GroupId;
 
 use super::partitions::ServingReplicas;
+use super::replication::Remote;
 use crate::network::wire::{PartitionRequest, Reply, decode};
 use crate::replicas::groups::GroupController;
 
@@ -77,6 +78,24 @@ impl GroupController {
             tables.extend(self.catalog.directory().tables_of_group(GroupId::EVENTUAL));
         }
         tables
+    }
+
+    /// Whether the `present` replicas have all started without any other's rows, which an absent node may still have.
+    pub(super) async fn has_rows_only_on(&self, absent: &[Remote], present: &[Remote]) -> bool {
+        let is_silent =
+            |of: &Remote| self.peers.absence(of.node).is_some_and(|absence| !absence.is_stopped());
+        if present.is_empty() || !absent.iter().any(is_silent) {
+            return false;
+        }
+        for replica in present {
+            let unloaded =
+                self.serving_on(replica.node).await.and_then(|mut serving| serving.remove(&replica.id));
+            let mut others = absent.iter().chain(present).filter(|other| other.id != replica.id);
+            if !unloaded.is_some_and(|unloaded| others.all(|other| unloaded.contains(&other.id))) {
+                return false;
+            }
+        }
+        true
     }
 
     async fn serving_on(&self, node: NodeId) -> Option<ServingReplicas> {
