@@ -87,10 +87,15 @@ impl Export {
             let moment = catalog.admin().moment_of(Some(&names[..]), SNAPSHOT_TTL_MS).await;
             // The table may have been partitioned in the meantime.
             if !needs_cut() {
-                let table = moment.table(catalog, name)?.clone();
-                if !moment.is_unsettled(&table) {
-                    let schema = Schema::clone(&table.schema);
-                    return Ok(Self { schema, source: Source::Snapshot(Box::new(moment), table) });
+                match moment.table(catalog, name).cloned() {
+                    Ok(table) if !moment.is_unsettled(&table) => {
+                        let schema = Schema::clone(&table.schema);
+                        return Ok(Self { schema, source: Source::Snapshot(Box::new(moment), table) });
+                    }
+                    Ok(_) => {}
+                    // This node's replica is still arriving, but other nodes have the rows.
+                    Err(TableError::Loading { .. }) if catalog.directory().group_of(name).is_some() => {}
+                    Err(cause) => return Err(cause.into()),
                 }
             }
         }
