@@ -35,6 +35,8 @@ pub(super) const BYTES_MAX: usize = 256 << 10;
 const ROUNDS: usize = 4;
 /// How long a call without a lane is retried while its keys are locked. Queued lock holders need this time to finish.
 const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+/// The pause between those retries. The only replica of a RAM group declines a call at once.
+const LOCK_PAUSE: Duration = Duration::from_millis(1);
 /// The number of runs without a write after which a script is no longer sent at once.
 const RUNS_WITHOUT_WRITES: u8 = 16;
 
@@ -164,7 +166,9 @@ impl Run<'_> {
                     (answer, _) => return Some(Tried::Answered(answer)),
                 },
                 Ok(Err(Declined::Locked)) if round < ROUNDS => {}
-                Ok(Err(Declined::Locked)) if !self.has_lane() && since_boot() < began + LOCK_PATIENCE => {}
+                Ok(Err(Declined::Locked)) if !self.has_lane() && since_boot() < began + LOCK_PATIENCE => {
+                    tokio::time::sleep(LOCK_PAUSE).await;
+                }
                 Ok(Err(Declined::Lost)) if !std::mem::replace(&mut was_lost, true) => {}
                 Ok(Err(Declined::Locked | Declined::TooLarge)) => break,
                 Ok(Err(Declined::Unfit | Declined::Lost)) => {
