@@ -73,6 +73,10 @@ impl Routed {
         Self { caller, command, args: args.to_buf(), needs_first_replica: false }
     }
 
+    pub(crate) fn args(&self) -> Args<'_> {
+        self.args.as_args()
+    }
+
     /// Runs the command on the replica that all nodes choose first, which has the queue of blocked clients.
     pub(crate) fn on_first_replica(self) -> Self {
         Self { needs_first_replica: true, ..self }

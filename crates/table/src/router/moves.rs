@@ -247,6 +247,12 @@ impl TableVersion {
         self.is_write_locked() && self.id().is_shared() && !self.id().is_in(GroupId::MAIN)
     }
 
+    /// Whether a read of this replica that has just ended may have returned stale rows, because of a move.
+    #[must_use]
+    pub fn may_have_left(&self) -> bool {
+        self.may_have_moved() || self.is_remote() || self.is_superseded()
+    }
+
     /// Like `caught_up`, but completes synchronously if no other node has to be contacted.
     ///
     /// # Errors

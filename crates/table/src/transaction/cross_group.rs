@@ -6,6 +6,7 @@
 mod call;
 mod commit_id;
 mod coordinator;
+mod database_reads;
 mod groups;
 mod key_reads;
 mod read_states;

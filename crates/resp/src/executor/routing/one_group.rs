@@ -1,15 +1,17 @@
 //! Runs a command such as `MGET` or `MSET` as one read or commit, if its keys are in several partitions of one local group.
+//! A read of several groups also bypasses the router.
 
 use std::sync::Arc;
 
-use mnemon_store::{CommitResult, TableOp};
+use mnemon_store::{CommitResult, Op, Outcome, TableOp};
 use mnemon_table::{Catalog, Partitioned, Table};
 
 use super::{is_rejected_by_move, retry_if_moved};
-use crate::command::{Command, Family, Plan, Run, Target};
+use crate::answer::Answer;
+use crate::command::{Command, Family, FinishMany, Plan, Run, Target};
 use crate::executor::plans::settling::settle_many;
-use crate::executor::{Execution, Executor};
-use crate::protocol::Args;
+use crate::executor::{Execution, Executor, Lookups};
+use crate::protocol::{Args, ArgsBuf};
 use crate::routing::partitioning;
 
 impl Executor {
@@ -29,7 +31,10 @@ impl Executor {
         let Plan::Many(Target::Database, mut ops, finish) = plan(&self.context(), args) else {
             return None;
         };
-        let replicas = assign_partitions(catalog, &of, &mut ops)?;
+        let only_gets = ops.iter().all(|op| matches!(op.op, Op::Get { .. }));
+        let Some(replicas) = assign_partitions(catalog, &of, &mut ops) else {
+            return only_gets.then(|| self.read_across_groups((command, args), of, &ops, finish));
+        };
         let result = if ops.iter().all(|op| op.op.is_read()) {
             match self.freshness.catch_up(replicas.first().filter(|first| !first.has_prepared_writes())?) {
                 Some(Execution::Done(answer)) if is_rejected_by_move(&answer) => return None,
@@ -52,6 +57,29 @@ impl Executor {
             Execution::Later(answering) => Some(retry_if_moved(answering, self.routed(command, args))),
             done => Some(done),
         }
+    }
+
+    fn read_across_groups(
+        &self,
+        (command, args): (&'static Command, Args<'_>),
+        of: Arc<Partitioned>,
+        gets: &[TableOp<'_>],
+        finish: FinishMany,
+    ) -> Execution {
+        let keys = ArgsBuf::from_iter(gets.iter().filter_map(|get| get.op.key()));
+        let (host, database, routed) = (self.host.clone(), self.database.clone(), self.routed(command, args));
+        Execution::Later(Box::pin(async move {
+            let keys = Vec::from_iter(keys.as_args());
+            let rows = match host.catalog.read_partitions(&of, &keys).await {
+                Ok(Some(rows)) => rows,
+                Ok(None) => return routed.run().await,
+                Err(cause) => return Answer::refused(&cause),
+            };
+            let mut lookups = Lookups::default();
+            rows.iter().for_each(|row| lookups.note(row.is_some()));
+            host.stats.count_routed(&mut lookups);
+            finish(&database, routed.args(), &mut rows.into_iter().map(|row| Ok(Outcome::Row(row))))
+        }))
     }
 }
 
@@ -78,5 +106,5 @@ pub(crate) fn assign_partitions(
 
 /// Whether no table was fenced or moved. Call this after a read, which may otherwise have returned stale rows.
 pub(crate) fn have_stayed(replicas: &[Arc<Table>]) -> bool {
-    !replicas.iter().any(|replica| replica.may_have_moved() || replica.is_remote() || replica.is_superseded())
+    !replicas.iter().any(|replica| replica.may_have_left())
 }

@@ -10,8 +10,9 @@ use mnemon_store::{Group, GroupId, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::database_reads::{Date, GroupKeys};
 use super::row_lock::RowLock;
-use super::rows::{DatedRow, FoundRows, Target, WantedRows};
+use super::rows::{DatedRow, Found, FoundRows, Target, WantedRows};
 use super::validation::{ReadSet, UnchangedRange};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
@@ -36,6 +37,10 @@ pub(super) enum Request {
     Locate(Vec<Destination>),
     /// Like `Validate`, with scans. Needs format level 19.
     ValidateScans(ReadSet, Vec<UnchangedRange>),
+    /// Needs format level 19.
+    DateKeys(GroupKeys),
+    /// Needs format level 19.
+    ReadKeys(GroupKeys, Option<Date>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,6 +51,8 @@ pub(super) enum Reply {
     NoReceiptWithin(Duration),
     Row(DatedRow),
     Targets(Vec<Target>),
+    Date(Date),
+    Keys(Vec<Found>),
 }
 
 /// The error comes with the name of its table.
@@ -57,6 +64,7 @@ impl Request {
             Self::Lock(_, rows) => rows.iter().map(|row| &row.to).collect(),
             Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
             Self::ReadRow(to, _) => vec![to],
+            Self::DateKeys(keys) | Self::ReadKeys(keys, _) => vec![&keys.first],
             Self::Locate(all) => all.iter().collect(),
             Self::Step(_) | Self::Validate(_) | Self::ValidateScans(..) | Self::Receipt(_) => Vec::new(),
         }
@@ -179,6 +187,8 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
             group.read().await?;
             DatedRow::read(group, &tables[0], key).await.map(Reply::Row)
         }
+        Request::DateKeys(keys) => keys.date(group.store(), &tables[0]).map(Reply::Date),
+        Request::ReadKeys(keys, since) => keys.read(group, &tables[0], *since).await.map(Reply::Keys),
         Request::Locate(_) => {
             tables.iter().map(|table| Target::of(table)).collect::<Result<_, _>>().map(Reply::Targets)
         }

@@ -201,7 +201,7 @@ impl Found {
     }
 
     /// `used` is the size of the reply so far.
-    fn new(row: Option<Row>, extent: Extent, used: &mut usize) -> Self {
+    pub(super) fn new(row: Option<Row>, extent: Extent, used: &mut usize) -> Self {
         let Some(row) = row else { return Self::Absent };
         let bytes = row.memory();
         let limit = if row.as_collection().is_some() { LARGE_COLLECTION_BYTES } else { LARGE_STRING_BYTES };
@@ -217,7 +217,9 @@ impl Found {
 }
 
 fn encode_row<S: Serializer>(row: &Row, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_bytes(&row_image::encode(row, Vec::new()).map_err(serde::ser::Error::custom)?)
+    to.serialize_bytes(
+        &row_image::encode(row, Vec::with_capacity(row.memory())).map_err(serde::ser::Error::custom)?,
+    )
 }
 
 fn decode_row<'de, D: Deserializer<'de>>(from: D) -> Result<Row, D::Error> {
