@@ -2,13 +2,17 @@
 //!
 //! A library should leave the choice of allocator to the program, so only binaries depend on this crate.
 
+mod counting;
+
 use std::ffi::c_long;
 
 use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
 
+pub use counting::allocations;
+
 /// Rows are many small allocations from several threads, the workload that mimalloc is designed for.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: counting::Counting = counting::Counting;
 
 /// Matches jemalloc, and therefore Redis.
 const PURGE_DELAY_MS: c_long = 10_000;

@@ -35,6 +35,10 @@ pub struct Replication {
     pub has_quorum: bool,
     /// How often it has become the leader of a group.
     pub elections_won: u64,
+    /// The log entries that it has built as a leader.
+    pub entries: u64,
+    /// The writes to its connections to other nodes, including heartbeats.
+    pub messages: u64,
     /// The lag of each other node in the groups that it leads.
     pub lags: Vec<Lag>,
     /// The requests that it has forwarded to other nodes. A batch of commands counts once.

@@ -143,6 +143,7 @@ fn reload(node: &Node, relog: &Reload) -> Result<(), CliError> {
 /// `Usage` for a file that cannot be read.
 pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
     let mut node = Node::builder().name(&settings.name).resp(settings.resp);
+    node = node.allocation_counter(mnemon_allocator::allocations);
     node = node.memory_gauge(SystemMemory(mnemon_allocator::release_freed_memory));
     if let ListenAddress::At(address) = settings.http {
         node = node.http(address).http_hosts(&settings.http_host);

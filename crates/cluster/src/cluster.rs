@@ -30,7 +30,6 @@ use crate::membership::{State, disposable, format_level, hash_seed, renewal};
 use crate::network::discovering::Beacon;
 use crate::network::peers::Peers;
 use crate::network::secrets;
-use crate::network::workers::Workers;
 use crate::placement::allocator::ClusterTables;
 use crate::placement::balancing::REPLACE_AFTER;
 use crate::replicas::copies::{Copies, close_all};
@@ -68,7 +67,6 @@ pub struct Cluster {
     catalog: Arc<Catalog>,
     tables: Arc<ClusterTables>,
     tasks: Tasks,
-    workers: Workers,
     address: SocketAddr,
     /// The directory that holds the node's replicas.
     path: PathBuf,
@@ -138,8 +136,7 @@ impl Cluster {
         let (node, secret) = (NodeId(node), secrets::from_settings(&settings));
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
-        let workers = Workers::start(settings.workers, &links, catalog.maintenance().memory())
-            .map_err(|cause| Error::Cluster(format!("cannot start a thread: {cause}")))?;
+        links.set_workers(settings.workers.iter().cloned());
         let address = links.local_addr();
         let advertised = settings.advertise.clone().unwrap_or_else(|| address.to_string());
         let peers =
@@ -196,7 +193,7 @@ impl Cluster {
                 Beacon::answer(beacon, group, address)
             });
         }
-        Ok(Some(Self { links, status, catalog: catalog.clone(), tables, tasks, workers, address, path }))
+        Ok(Some(Self { links, status, catalog: catalog.clone(), tables, tasks, address, path }))
     }
 
     /// The supervisor of the cluster's tasks. Call this after [`Self::connect_clients`] and
@@ -328,7 +325,6 @@ impl Cluster {
         }
         self.catalog.write_directory().remove_groups();
         self.links.shutdown().await;
-        std::mem::take(&mut self.workers).stop().await;
         if *self.status.state.borrow() == State::Left {
             let path = std::mem::take(&mut self.path);
             let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;

@@ -12,4 +12,3 @@ pub(crate) mod secrets;
 pub(crate) mod sightings;
 pub(crate) mod state_exchange;
 pub(crate) mod wire;
-pub(crate) mod workers;

@@ -89,8 +89,8 @@ pub struct ClusterSettings {
     pub group_slots: Option<u32>,
     /// How long busy RAM groups poll for the next message. `None` uses the default.
     pub busy_poll: Option<Duration>,
-    /// The number of threads that share the data groups. With fewer than two, the node's runtime runs all groups.
-    pub workers: usize,
+    /// The runtimes that share the groups, and must outlive the cluster. Without any, the node's runtime runs all groups.
+    pub workers: Vec<tokio::runtime::Handle>,
     /// The command that starts this node, shown to operators while it is down.
     pub start_command: String,
 }

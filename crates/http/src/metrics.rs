@@ -81,7 +81,7 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats, rights: TableRi
     }
     write_http_metrics(http, &mut text);
     write_limit_metrics(node, &mut text);
-    write_process_metrics(&mut text);
+    write_process_metrics(node, &mut text);
     text.into_text()
 }
 
@@ -202,6 +202,8 @@ fn write_resp_metrics(counts: &Counts, text: &mut Exposition) {
         commands,
     );
     text.single("mnemon_resp_errors_total", Kind::Counter, "Error replies to Redis clients.", counts.errors);
+    let help = "Runs of scripts, including repeated ones.";
+    text.single("mnemon_script_runs_total", Kind::Counter, help, counts.script_runs);
     text.single("mnemon_keyspace_hits_total", Kind::Counter, "Key lookups that found the key.", counts.hits);
     let help = "Key lookups that did not find the key.";
     text.single("mnemon_keyspace_misses_total", Kind::Counter, help, counts.misses);
@@ -288,7 +290,10 @@ fn write_limit_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     }
 }
 
-fn write_process_metrics(text: &mut Exposition) {
+fn write_process_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
+    if let Some(count) = node.allocations() {
+        text.single("mnemon_allocations_total", Kind::Counter, "Heap allocations of the process.", count);
+    }
     if let Some(seconds) = system::cpu_wait_seconds() {
         let help = "Time that the threads of the process were ready to run but had no CPU.";
         text.single("mnemon_cpu_wait_seconds_total", Kind::Counter, help, seconds);

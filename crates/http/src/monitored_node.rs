@@ -52,6 +52,8 @@ pub struct Check {
 pub struct Counts {
     /// Commands executed.
     pub commands: u64,
+    /// Runs of scripts, including repeated ones and those for other nodes.
+    pub script_runs: u64,
     /// Connections accepted.
     pub accepted: u64,
     /// Rejected connections, by the limit that rejected them.
@@ -180,6 +182,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
 
     /// The metrics history, if it is recorded.
     fn history(&self) -> Option<&Arc<History>> {
+        None
+    }
+
+    /// The allocations of the process, if they are counted.
+    fn allocations(&self) -> Option<u64> {
         None
     }
 

@@ -139,6 +139,7 @@ impl<'a> Connection<'a> {
                 self.fill_heartbeat(&mut batch);
                 to.write_all(&batch).await?;
                 to.flush().await?;
+                self.queue.count_beat();
             } else if !self.queue.is_empty() && !self.is_finishing.load(Relaxed) {
                 // A request on a connection that is finishing would get no reply, so it waits for the next one.
                 self.shared_state.wait_until_sendable(self.node).await;
@@ -148,6 +149,7 @@ impl<'a> Connection<'a> {
                     if batch.is_empty() {
                         break;
                     }
+                    self.shared_state.count_write();
                     to.write_all(&batch).await?;
                     if let Some(body) = large {
                         to.write_all(&body).await?;
@@ -168,7 +170,7 @@ impl<'a> Connection<'a> {
     fn fill_heartbeat(&self, batch: &mut Vec<u8>) {
         batch.clear();
         let cluster = self.shared_state.cluster().map(|cluster| cluster.0.to_be_bytes());
-        self.shared_state.count_frame();
+        self.shared_state.count_write();
         encode_head(Kind::Heartbeat, cluster.map_or(0, |bytes| bytes.len()), batch);
         batch.extend(cluster.into_iter().flatten());
     }
@@ -186,7 +188,6 @@ impl<'a> Connection<'a> {
         while batch.len() < BATCH {
             let Entry { kind, body } = waiting.next()?;
             self.has_sent.store(true, Relaxed);
-            self.shared_state.count_frame();
             if kind == Kind::Message {
                 self.has_sent_message.store(true, Relaxed);
             }

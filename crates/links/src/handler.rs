@@ -46,7 +46,7 @@ pub enum Class {
     /// Large messages. The connection is opened on demand and closed after ten idle seconds.
     Bulk,
     /// Like `Consensus`, on the connection of the [worker](crate::Links::set_workers) for this key. That connection is
-    /// opened on demand, like that of `Bulk`.
+    /// opened by the first message.
     Data(u32),
 }
 

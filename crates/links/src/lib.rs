@@ -11,7 +11,7 @@
 //! sides prove in each session that they have the cluster secret. Before that, they reveal only their node ID
 //! and protocol versions. After authentication, a node of another cluster is rejected.
 //!
-//! Connections stay open while idle, except for [`Class::Bulk`] and [`Class::Data`]. In a large cluster, this can be limited to
+//! Connections stay open while idle, except for [`Class::Bulk`]. In a large cluster, this can be limited to
 //! [some nodes](Links::keep).
 //!
 //! [`Links::send`] adds a message to a bounded queue and returns. The connection's task writes all queued
@@ -106,4 +106,3 @@ pub use link::Reachability;
 pub use links::{Links, LinksConfig};
 pub use multicast::Multicast;
 pub use secret::Secret;
-pub use workers::WORKERS_MAX;

@@ -137,7 +137,7 @@ impl Link {
 
     /// Waits until a connection is needed.
     async fn needed(&self) {
-        while !self.is_kept() && self.queue.is_empty() {
+        while !(self.is_kept() && self.class.watches_node()) && self.queue.is_empty() {
             self.queue.woken().await;
         }
     }

@@ -195,8 +195,7 @@ impl Links {
         let known = local.known.write();
         for (node, known) in known.iter() {
             let is_kept = nodes.as_ref().is_none_or(|nodes| nodes.contains(node));
-            known.urgent.set_persistent(is_kept);
-            known.consensus.set_persistent(is_kept);
+            known.lasting_links().for_each(|link| link.set_persistent(is_kept));
         }
         *local.kept.write() = nodes;
     }
@@ -226,6 +225,16 @@ impl Links {
         }
         let known = self.0.local.known.read();
         known.get(&to).is_some_and(|known| known.link(class).queue.push(Kind::Message, message))
+    }
+
+    /// Whether the connection of this class is open, and has recently had no backlog that could delay a message.
+    #[must_use]
+    pub fn is_clear(&self, to: NodeId, class: Class) -> bool {
+        let known = self.0.local.known.read();
+        known
+            .get(&to)
+            .map(|known| known.link(class))
+            .is_some_and(|link| link.is_up() && link.queue.is_clear())
     }
 
     /// Returns the currently connected nodes, ordered by ID.
@@ -268,10 +277,10 @@ impl Links {
         self.0.local.shared_state.is_cut_inbound(node)
     }
 
-    /// Returns the number of frames sent since startup, including heartbeats.
+    /// Returns the number of writes to connections since startup. Each is a heartbeat or a batch of frames.
     #[must_use]
-    pub fn frames_sent(&self) -> u64 {
-        self.0.local.shared_state.frames_sent()
+    pub fn writes(&self) -> u64 {
+        self.0.local.shared_state.writes()
     }
 
     /// Simulates a network partition from `nodes` and heals it for all other nodes; an empty list heals it

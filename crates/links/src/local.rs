@@ -67,7 +67,7 @@ impl Known {
     pub(crate) fn start(local: &Arc<Local>, node: NodeId, address: &str, is_kept: bool) -> Self {
         let mut tasks = Vec::new();
         let mut start = |class: Class, runtime: &Handle| {
-            let link = Arc::new(Link::new(node, class, address, is_kept && class.watches_node()));
+            let link = Arc::new(Link::new(node, class, address, is_kept && class != Class::Bulk));
             tasks.push(Task::spawn(runtime, link.clone().keep(local.clone())));
             link
         };
@@ -91,12 +91,14 @@ impl Known {
         [&self.urgent, &self.consensus, &self.bulk].into_iter().chain(&self.data)
     }
 
+    /// The links whose connections can stay open while they are idle.
+    pub(crate) fn lasting_links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        [&self.urgent, &self.consensus].into_iter().chain(&self.data)
+    }
+
     /// Dials the node at once on all links that need a connection, except the one for bulk data.
     pub(crate) fn skip_reconnect_delays(&self) {
-        [&self.urgent, &self.consensus]
-            .into_iter()
-            .chain(&self.data)
-            .for_each(|link| link.skip_reconnect_delay());
+        self.lasting_links().for_each(|link| link.skip_reconnect_delay());
     }
 
     /// Fails the node's pending calls and closes its queues.

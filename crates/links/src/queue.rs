@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::collections::vec_deque::IntoIter;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -11,6 +11,10 @@ use crate::frame::Kind;
 
 /// The size of an entry, excluding its body.
 const ENTRY_BYTES: usize = size_of::<Entry>();
+/// A queue of this size counts as a backlog.
+const BACKLOG_BYTES: usize = 32 << 10;
+/// How many heartbeats a backlog may need to leave the socket's buffer.
+const BACKLOG_BEATS: u8 = 4;
 
 pub(crate) struct Entry {
     pub(crate) kind: Kind,
@@ -21,6 +25,8 @@ pub(crate) struct Queue {
     entries: Mutex<VecDeque<Entry>>,
     bytes: AtomicUsize,
     limit: usize,
+    /// Counts down the heartbeats after a backlog.
+    backlog_beats: AtomicU8,
     is_closed: AtomicBool,
     filled: Notify,
 }
@@ -31,6 +37,7 @@ impl Queue {
             entries: Mutex::default(),
             bytes: AtomicUsize::new(0),
             limit,
+            backlog_beats: AtomicU8::new(0),
             is_closed: AtomicBool::new(false),
             filled: Notify::new(),
         }
@@ -60,6 +67,9 @@ impl Queue {
             return false;
         }
         self.bytes.fetch_add(size, Ordering::Relaxed);
+        if before + size > BACKLOG_BYTES {
+            self.backlog_beats.store(BACKLOG_BEATS, Ordering::Relaxed);
+        }
         let was_empty = entries.is_empty();
         entries.push_back(Entry { kind, body });
         drop(entries);
@@ -67,6 +77,15 @@ impl Queue {
             self.filled.notify_one();
         }
         true
+    }
+
+    pub(crate) fn is_clear(&self) -> bool {
+        self.backlog_beats.load(Ordering::Relaxed) == 0
+    }
+
+    /// Records that the socket has accepted a heartbeat.
+    pub(crate) fn count_beat(&self) {
+        self.backlog_beats.update(Ordering::Relaxed, Ordering::Relaxed, |beats| beats.saturating_sub(1));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -165,6 +184,20 @@ mod tests {
         drop(taken);
         assert_eq!(bodies(queue.take()), [[2], [3], [4]]);
         assert_eq!(queue.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_backlog_is_remembered_for_some_heartbeats() {
+        let queue = Queue::new(1 << 20);
+        queue.push(Kind::Message, vec![0; 100]);
+        assert!(queue.is_clear());
+        queue.push(Kind::Message, vec![0; BACKLOG_BYTES]);
+        bodies(queue.take());
+        for _ in 0..BACKLOG_BEATS {
+            assert!(!queue.is_clear());
+            queue.count_beat();
+        }
+        assert!(queue.is_clear());
     }
 
     #[test]

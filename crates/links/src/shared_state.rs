@@ -14,7 +14,7 @@ pub(crate) struct SharedState {
     cut: watch::Sender<Cut>,
     /// Whether any partition is simulated. This is the only field that links check on a healthy network.
     is_any_cut_off: AtomicBool,
-    frames_sent: AtomicU64,
+    writes: AtomicU64,
 }
 
 /// A simulated partition: data from these nodes stalls without any notification.
@@ -28,8 +28,8 @@ struct Cut {
 impl Default for SharedState {
     fn default() -> Self {
         let cut = watch::Sender::new(Cut::default());
-        let (is_any_cut_off, frames_sent) = (AtomicBool::new(false), AtomicU64::new(0));
-        Self { cluster: Mutex::default(), cut, is_any_cut_off, frames_sent }
+        let (is_any_cut_off, writes) = (AtomicBool::new(false), AtomicU64::new(0));
+        Self { cluster: Mutex::default(), cut, is_any_cut_off, writes }
     }
 }
 
@@ -38,12 +38,12 @@ impl SharedState {
         *self.cluster.lock()
     }
 
-    pub(crate) fn count_frame(&self) {
-        self.frames_sent.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn count_write(&self) {
+        self.writes.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn frames_sent(&self) -> u64 {
-        self.frames_sent.load(Ordering::Relaxed)
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn join(&self, cluster: NodeId) {

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use crate::links::Links;
 
 /// The most workers of a node.
-pub const WORKERS_MAX: usize = 16;
+const WORKERS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Workers {
@@ -28,7 +28,7 @@ impl Workers {
 }
 
 impl Links {
-    /// Sets the runtimes of up to [`WORKERS_MAX`] workers. They must outlive [`shutdown`](Self::shutdown). This has no
+    /// Sets the runtimes of up to 16 workers. They must outlive [`shutdown`](Self::shutdown). This has no
     /// effect once a node is known or has connected.
     pub fn set_workers(&self, runtimes: impl IntoIterator<Item = Handle>) {
         self.0.local.workers.runtimes.get_or_init(|| runtimes.into_iter().take(WORKERS_MAX).collect());

@@ -6,22 +6,34 @@ use std::sync::Arc;
 
 use mnemon_cluster::Cluster;
 use mnemon_otp::ChildSpec;
-use mnemon_resp::{Host, SentinelSettings, Server, ServerConfig, Settings};
+use mnemon_resp::{Host, IoThreads, SentinelSettings, Server, ServerConfig, Settings};
 use mnemon_table::Catalog;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::config::RespSettings;
 use crate::error::NodeError;
+use crate::node::Base;
 use cluster::ClusterLink;
 
 pub(crate) struct Clients {
     /// The RESP server, or `None` after shutdown or if no server is configured.
     server: Mutex<Option<Server>>,
+    /// The server's threads. They outlive it, because they also serve the cluster.
+    threads: Option<Arc<IoThreads>>,
     /// The server's shared state. It outlives the server, so passwords are enforced throughout shutdown.
     host: Option<Arc<Host>>,
     /// Holds the users and passwords. Same as `host` if there is a server.
     accounts: Arc<Host>,
     _link: Option<Arc<ClusterLink>>,
+}
+
+/// Starts the threads of the server, if one is configured.
+pub(crate) fn start_threads(
+    settings: &RespSettings,
+    catalog: &Catalog,
+) -> Result<Option<Arc<IoThreads>>, NodeError> {
+    let count = settings.threads.unwrap_or_else(|| ServerConfig::default().threads);
+    Ok(settings.address.map(|_| IoThreads::start(count, catalog)).transpose()?)
 }
 
 impl Clients {
@@ -31,12 +43,12 @@ impl Clients {
     /// `Resp`.
     pub(crate) fn open(
         settings: RespSettings,
-        catalog: &Arc<Catalog>,
+        Base { catalog, io_threads, .. }: &Base,
         cluster: Option<&mut Cluster>,
     ) -> Result<Self, NodeError> {
         let RespSettings {
             address,
-            threads,
+            threads: _,
             password,
             users,
             tls,
@@ -47,15 +59,13 @@ impl Clients {
             announced: [announced, announced_sentinel],
             cluster_address,
         } = settings;
-        let Some(addr) = address else {
+        let Some((addr, threads)) = address.zip(io_threads.clone()) else {
             let settings = Settings { password, users, ..Settings::default() };
             let accounts = Arc::new(Host::new(catalog.clone(), settings));
-            return Ok(Self { server: Mutex::new(None), host: None, accounts, _link: None });
+            return Ok(Self { server: Mutex::new(None), threads: None, host: None, accounts, _link: None });
         };
-        let defaults = ServerConfig::default();
         let config = ServerConfig {
             addr,
-            threads: threads.unwrap_or(defaults.threads),
             password,
             users,
             tls,
@@ -69,17 +79,27 @@ impl Clients {
             }),
             sentinel_addr: sentinel_address,
             cluster_addr: cluster_address,
-            ..defaults
+            ..ServerConfig::default()
         };
-        let server = Server::listen(config, catalog.clone())?;
+        let server = Server::listen(config, catalog.clone(), threads.clone())?;
         let host = server.host().clone();
         let port = server.cluster_addr().map(|address| address.port());
         let link = cluster.map(|cluster| ClusterLink::connect(cluster, &host, port));
-        Ok(Self { server: Mutex::new(Some(server)), host: Some(host.clone()), accounts: host, _link: link })
+        Ok(Self {
+            server: Mutex::new(Some(server)),
+            threads: Some(threads),
+            host: Some(host.clone()),
+            accounts: host,
+            _link: link,
+        })
     }
 
     pub(crate) fn server(&self) -> MutexGuard<'_, Option<Server>> {
         self.server.lock()
+    }
+
+    pub(crate) fn has_lost_thread(&self) -> bool {
+        self.threads.as_ref().is_some_and(|threads| !threads.are_running())
     }
 
     pub(crate) fn host(&self) -> Option<&Arc<Host>> {
@@ -117,10 +137,8 @@ impl Clients {
     /// Closes the open connections. Call it after the acceptor has stopped.
     pub(crate) async fn shutdown(&self) {
         let server = self.server().take();
-        if let Some(server) = server
-            && let Err(error) = server.shutdown().await
-        {
-            tracing::warn!(cause = %error, "the RESP server did not stop cleanly");
+        if let Some(server) = server {
+            server.close().await;
         }
     }
 }

@@ -13,7 +13,7 @@ use mnemon_cluster::{Cluster, LocalNode};
 use mnemon_derive::ThreadSafe;
 use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
-use mnemon_otp::System;
+use mnemon_otp::{ChildSpec, System};
 use mnemon_store::{Durability, StoreConfig};
 use mnemon_table::{Catalog, StorageController, TableError};
 
@@ -53,6 +53,8 @@ pub(crate) struct Base {
     pub(crate) backup_every: Option<Duration>,
     pub(crate) system: System,
     pub(crate) processes: Processes,
+    #[cfg(feature = "resp")]
+    pub(crate) io_threads: Option<Arc<mnemon_resp::IoThreads>>,
 }
 
 /// Opens the node's local tables, from the data directory if there is one.
@@ -76,6 +78,13 @@ async fn stop_on_error<T>(step: Result<T, NodeError>, cluster: &mut Option<Clust
     step
 }
 
+/// The children of the root supervisor, which stops them in reverse order.
+fn children(base: &Base, servers: &Servers, cluster: Option<&Cluster>, tables: ChildSpec) -> Vec<ChildSpec> {
+    let (operators, others) = servers.children();
+    let parts = operators.into_iter().chain(cluster.map(|of| of.child(supervisor())));
+    parts.chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]).chain(others).collect()
+}
+
 impl Node {
     /// Settings for a new node.
     #[must_use]
@@ -87,8 +96,8 @@ impl Node {
         Box::pin(Self::start_parts(settings))
     }
 
+    #[cfg_attr(not(feature = "resp"), allow(unused_mut, reason = "there are no I/O threads"))]
     async fn start_parts(mut settings: NodeBuilder) -> Result<Self, NodeError> {
-        settings.cluster.workers = settings.servers.io_threads();
         let (name, data) = (settings.name, settings.data);
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
@@ -104,10 +113,16 @@ impl Node {
         let (catalog, disc) = open_tables(data.clone(), config, default, bytes).await?;
         let last_handle = disc.clone();
         let assemble = async move {
-            let directory = data.as_deref();
-            let backups =
-                NodeBackups::open(catalog.clone(), &name, &settings.backups, directory, disc.clone());
-            let mut backups = backups.await?;
+            let mut backups =
+                NodeBackups::open(catalog.clone(), &name, &settings.backups, data.as_deref(), disc.clone())
+                    .await?;
+            #[cfg(feature = "resp")]
+            let io_threads = crate::clients::start_threads(&settings.servers.clients, &catalog)?;
+            #[cfg(feature = "resp")]
+            settings
+                .cluster
+                .workers
+                .extend(io_threads.iter().flat_map(|threads| threads.runtimes()).cloned());
             let mut cluster = match data.as_ref().zip(disc.as_ref()) {
                 Some((data, disc)) => {
                     Cluster::start(settings.cluster, local_node(&name, data, settings.checkpoint_bytes, disc))
@@ -126,17 +141,15 @@ impl Node {
                 backup_every: settings.backups.every(),
                 system,
                 processes,
+                #[cfg(feature = "resp")]
+                io_threads,
             };
             let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
             let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await;
             let servers = stop_on_error(servers, &mut cluster).await?;
             let channels = servers.channels().unwrap_or_default();
             cluster.iter_mut().for_each(|cluster| cluster.connect_channels(&channels));
-            let (operators, others) = servers.children();
-            // The supervisor stops its children in reverse order.
-            let parts = operators.into_iter().chain(cluster.as_ref().map(|of| of.child(supervisor())));
-            let parts = parts.chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
-            let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
+            let tree = Tree::start(&base.system, children(&base, &servers, cluster.as_ref(), tables)).await?;
             servers.watch(&tree);
             backups.start_schedule(&settings.backups, base.disc.clone());
             let lifecycle = Arc::new(Lifecycle {
@@ -159,16 +172,19 @@ impl Node {
         };
         drop(last_handle);
         node.servers.log_start(node.name());
-        if !settings.load_in_background
-            && let Err(cause) = node.loaded().await
-        {
-            node.shutdown().await;
+        if settings.load_in_background { Ok(node) } else { node.wait_until_usable().await }
+    }
+
+    /// Shuts the node down if it cannot load its tables or join its cluster.
+    async fn wait_until_usable(self) -> Result<Self, NodeError> {
+        if let Err(cause) = self.loaded().await {
+            self.shutdown().await;
             return Err(cause);
         }
-        if let Some(cluster) = node.cluster.as_ref().filter(|_| !settings.load_in_background) {
+        if let Some(cluster) = &self.cluster {
             cluster.founders_joined().await;
         }
-        Ok(node)
+        Ok(self)
     }
 
     /// Waits until all tables are loaded from the data directory and, if configured, the node has joined its
@@ -332,6 +348,12 @@ impl Node {
         self.tree.stop_part("disc").await;
         if let Some(cluster) = self.cluster.take() {
             cluster.shutdown().await;
+        }
+        #[cfg(feature = "resp")]
+        if let Some(threads) = &self.base.io_threads
+            && let Err(cause) = threads.stop().await
+        {
+            tracing::warn!(%cause, "the RESP server did not stop cleanly");
         }
         if let Some(disc) = self.base.disc.take() {
             disc.stop_loading().await;

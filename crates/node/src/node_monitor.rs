@@ -64,6 +64,7 @@ pub(crate) struct NodeMonitor {
     pub(crate) history: Arc<History>,
     /// The most recent log lines.
     pub(crate) logs: Option<LogBuffer>,
+    allocations: Option<fn() -> u64>,
     /// Alarms that were raised.
     pub(crate) alarms: Arc<AlarmLog>,
     /// Changes made on this and other nodes.
@@ -105,6 +106,7 @@ impl NodeMonitor {
             processes: base.processes.clone(),
             fetcher: settings.fetcher.clone(),
             logs: settings.logs.clone(),
+            allocations: settings.allocations,
             history: metrics::open(files.map(Path::to_owned)).await?,
             alarms: alarms::open(files.map(Path::to_owned), &settings.alarms, base.backup_every).await?,
             audit: Arc::new(AuditLog::open(files.map(|files| files.join(AUDIT_FILE)))),
@@ -187,6 +189,7 @@ impl MonitoredNode for NodeMonitor {
             hits: totals.hits,
             misses: totals.misses,
             errors: totals.errors,
+            script_runs: totals.script_runs,
             bytes_in: totals.bytes_in,
             bytes_out: totals.bytes_out,
             latencies: host.stats().latencies().into_iter().map(latency).collect(),
@@ -230,6 +233,10 @@ impl MonitoredNode for NodeMonitor {
 
     fn history(&self) -> Option<&Arc<History>> {
         Some(&self.history)
+    }
+
+    fn allocations(&self) -> Option<u64> {
+        self.allocations.map(|count| count())
     }
 
     fn logs(&self) -> Option<&LogBuffer> {

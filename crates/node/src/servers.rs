@@ -75,7 +75,7 @@ impl Servers {
             settings.clients.tls.iter().chain(&settings.operators.tls).cloned().collect(),
         );
         #[cfg(feature = "resp")]
-        let clients = Arc::new(Clients::open(settings.clients, &base.catalog, cluster)?);
+        let clients = Arc::new(Clients::open(settings.clients, base, cluster)?);
         #[cfg(feature = "line")]
         let line = crate::line::server(settings.lines, base)?;
         #[cfg(feature = "erlang")]

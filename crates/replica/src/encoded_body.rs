@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::entry::{Body, encode};
+use crate::entry::{Body, DecodedBody, encode};
 
 /// A body of up to this many bytes needs no allocation, which another thread would have to free.
 const INLINE_BYTES: usize = 104;
@@ -96,6 +96,14 @@ impl EncodedBody {
             split_pipeline(&self.bytes).1.first().copied(),
             Some(COMMIT | FILL | CALL | EFFECTS | RESULT)
         )
+    }
+
+    pub(crate) fn is_effects(&self) -> bool {
+        self.bytes.first() == Some(&EFFECTS)
+    }
+
+    pub(crate) fn decode(&self) -> Result<DecodedBody<'_>, StoreError> {
+        DecodedBody::of(split_pipeline(&self.bytes).1)
     }
 
     /// The request, if this is `Body::Call`.

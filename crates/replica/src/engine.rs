@@ -8,6 +8,8 @@ mod driver;
 mod fencing;
 mod full_disc;
 mod holding;
+mod in_flight;
+mod inbox;
 mod installing;
 mod large_appends;
 mod leader_time;
@@ -28,11 +30,8 @@ mod two_voters;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::task::{Wake, Waker};
+use std::task::Waker;
 
-use mnemon_disc::log::Committer;
-use mnemon_platform::channel::Sender;
-use mnemon_store::memory::Reservation;
 use mnemon_store::{CheckpointSchedule, Clock, SchemaWatcher};
 use parking_lot::Mutex;
 use raft::eraftpb::{Message, MessageType};
@@ -61,6 +60,7 @@ use crate::write_hold::SnapshotRequest;
 use driver::{Runner, fits_in_task};
 use fencing::Fence;
 use full_disc::FullDiscs;
+use in_flight::InFlight;
 use installing::Installing;
 use large_appends::LargeAppends;
 use leader_time::LeaderTime;
@@ -71,14 +71,13 @@ use snapshots::Integrity;
 use thrifty::Delayed;
 use two_voters::TwoVoters;
 
-pub(crate) use driver::Driver;
+pub(crate) use driver::{Driver, Failure};
 pub(crate) use full_disc::Refusal;
+pub(crate) use inbox::Inbox;
 pub use links::Links;
 pub(crate) use loading::{load_at_start, publish_at_start};
 pub(crate) use two_voters::FailoverInput;
 
-/// Ticks between attempts to write the log on a full disk.
-const FULL_DISC_TICKS: u64 = 4;
 /// Ticks between checks for a voter change.
 const PROMOTION_TICKS: u64 = 2;
 
@@ -87,7 +86,7 @@ pub(crate) enum Input {
     Frame(Frame),
     /// There are new proposals or reads, or a disk operation has completed.
     CheckForWork,
-    /// A RAM group's async task has left work for the engine's thread.
+    /// The async task has left work for the engine's thread.
     Resume,
     Change(MemberChange),
     HandOver(MemberId),
@@ -107,16 +106,6 @@ pub(crate) enum Input {
     End,
 }
 
-/// Wakes the engine when a log sync completes.
-pub(crate) struct Wakeup(pub(crate) Sender<Input>);
-
-impl Wake for Wakeup {
-    fn wake(self: Arc<Self>) {
-        // Ignore the error if the engine has stopped.
-        let _ = self.0.send(Input::CheckForWork);
-    }
-}
-
 /// The engine's dependencies, apart from its Raft member.
 pub(crate) struct EngineContext {
     pub(crate) shared: Arc<Shared>,
@@ -132,17 +121,13 @@ pub(crate) struct Engine {
     pub(crate) member: Member,
     pub(crate) machine: StateMachine,
     journal: Journal,
-    /// Writes and syncs the log on the engine's thread, which would have to wait for the sync anyway. `None`
-    /// if the log's own thread does it.
-    pub(crate) committer: Option<Committer>,
     context: EngineContext,
     /// The metadata of this replica's current snapshot.
     base: SnapshotMeta,
     sent: Sent,
     /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
-    /// The memory for applying the effects of calls.
-    effects_memory: Reservation,
+    in_flight: InFlight,
     /// The snapshots of write holds, each with the index of its last entry.
     snapshot_requests: Vec<(u64, SnapshotRequest)>,
     accepted: Accepted,
@@ -183,8 +168,6 @@ pub(crate) struct Engine {
     unapplied: VecDeque<raft::eraftpb::Entry>,
     ticks: u64,
     full_discs: FullDiscs,
-    /// The earliest tick for retrying a log write after the disk was full.
-    next_write: u64,
     /// The tick of the last message from a leader.
     heard: u64,
     peer_activity: PeerActivity,
@@ -192,6 +175,7 @@ pub(crate) struct Engine {
     fence: Fence,
     /// Whether the member still waits for [`Links::may_take_part`].
     is_waiting: bool,
+    is_isolated: bool,
     two_voters: TwoVoters,
     /// The index and data of every applied entry, for tests.
     #[cfg(test)]
@@ -222,12 +206,11 @@ impl Engine {
             member,
             machine: base.machine.clone(),
             journal,
-            committer: None,
             context,
             base,
             sent: Sent::default(),
             waiting: Vec::new(),
-            effects_memory: Reservation::NONE,
+            in_flight: InFlight::default(),
             snapshot_requests: Vec::new(),
             accepted: Accepted::default(),
             large_appends: LargeAppends::default(),
@@ -254,12 +237,12 @@ impl Engine {
             unapplied: VecDeque::new(),
             ticks: 0,
             full_discs: FullDiscs::default(),
-            next_write: 0,
             heard: 0,
             peer_activity: PeerActivity::default(),
             quiescence: Quiescence::default(),
             fence: Fence::default(),
             is_waiting: false,
+            is_isolated: false,
             two_voters: TwoVoters::default(),
             #[cfg(test)]
             history: Vec::new(),
@@ -280,7 +263,7 @@ impl Engine {
         }
         self.end_wait_if_allowed();
         match input {
-            Input::Frame(_) | Input::ReceivedSnapshot(_) if self.is_waiting => {}
+            Input::Frame(_) | Input::ReceivedSnapshot(_) if self.is_waiting || self.is_isolated => {}
             Input::Frame(frame) => self.check_acknowledged(&frame).map(|()| self.handle_frame(frame))?,
             Input::CheckForWork | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
@@ -302,6 +285,19 @@ impl Engine {
             Input::Footprint(member, reply) => reply.send(self.footprint(member)).unwrap_or_default(),
         }
         Ok(())
+    }
+
+    /// An isolated member does not lead or campaign, and ignores all frames. The only voter is never isolated.
+    pub(crate) fn set_isolated(&mut self, is_isolated: bool) {
+        self.is_isolated = is_isolated && self.member.voters().voters != [self.base.own];
+        if self.is_isolated && self.member.is_leader() {
+            tracing::warn!(
+                group = self.group().0,
+                "an I/O thread is blocked; leaving the leadership to another node"
+            );
+            self.member.step_down();
+            self.end_lease_of_follower();
+        }
     }
 
     fn hand_over(&mut self, to: MemberId) {
@@ -373,7 +369,7 @@ impl Engine {
             return self.tick_installing();
         }
         self.end_wait_if_allowed();
-        if !self.fence.is_closed && self.may_campaign() {
+        if !self.fence.is_closed && !self.is_isolated && self.may_campaign() {
             self.member.tick();
         }
         self.ticks += 1;
@@ -418,6 +414,7 @@ impl Engine {
             return Ok(());
         }
         self.work_on(Runner::Thread)?;
+        self.journal.write_commit_index()?;
         self.check_disc_space();
         self.make_snapshot()?;
         self.retain_log()?;
@@ -430,7 +427,7 @@ impl Engine {
         self.end_lease_of_follower();
         loop {
             self.send_proposals();
-            self.propose(runner)?;
+            self.propose()?;
             self.ask();
             self.process_all_ready(runner)?;
             self.send_delayed();
@@ -470,7 +467,6 @@ impl Engine {
                     }
                 }
             }
-            self.write_log()?;
             let Some((number, term)) = self.journal.persisted(&self.context.waker)? else { return Ok(()) };
             let released = self.member.persisted(number, term);
             self.send(released);
@@ -514,25 +510,6 @@ impl Engine {
         }
         self.reads.applied(self.context.shared.applied());
         Ok(())
-    }
-
-    /// Writes and syncs the appended records. On a full disk it backs off for a few ticks, because each retry
-    /// rewrites all of them.
-    fn write_log(&mut self) -> Result<(), GroupError> {
-        let Some(committer) = self.committer.as_mut().filter(|_| self.ticks >= self.next_write) else {
-            return Ok(());
-        };
-        loop {
-            match committer.step() {
-                Ok(true) => {}
-                Ok(false) => return Ok(()),
-                Err(cause) if cause.is_full() => {
-                    self.next_write = self.ticks + FULL_DISC_TICKS;
-                    return Ok(());
-                }
-                Err(cause) => return Err(cause.into()),
-            }
-        }
     }
 
     /// The time that this member's messages carry.

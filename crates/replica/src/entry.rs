@@ -194,6 +194,17 @@ pub(crate) enum DecodedBody<'a> {
     Other(Body<'a>),
 }
 
+impl<'a> DecodedBody<'a> {
+    /// Decodes a body without its pipeline.
+    #[inline]
+    pub(crate) fn of(body: &'a [u8]) -> Result<Self, StoreError> {
+        match decode_write(body) {
+            Some((write, request)) => Ok(Self::Write(write, request)),
+            None => decode(body).map(Self::Other),
+        }
+    }
+}
+
 /// The fields of a [`Proposal`] before its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProposalHead {
@@ -216,32 +227,15 @@ impl<'a> DecodedEntry<'a> {
         let mut proposals = Vec::with_capacity(encoded.len());
         for (head, bytes) in encoded {
             let (pipeline, body) = split_pipeline(bytes);
-            let head = ProposalHead { pipeline, ..head };
-            match decode_write(body) {
-                Some((write, request)) => proposals.push((head, DecodedBody::Write(write, request))),
-                None => proposals.push((head, DecodedBody::Other(decode(body)?))),
-            }
+            proposals.push((ProposalHead { pipeline, ..head }, DecodedBody::of(body)?));
         }
         Ok(Self { time_ms, proposals })
     }
 
-    /// Whether the time to apply the entry is bounded by its length, regardless of table and value sizes. An
-    /// entry that releases locks also applies the commits that were deferred until then.
+    /// Whether the time to apply the entry is independent of the sizes of tables, like that of the commands that an I/O
+    /// thread runs on a local table. An entry that releases locks also applies the commits that were deferred until then.
     pub(crate) fn is_bounded(&self, is_deferred_work_small: impl Fn() -> bool) -> bool {
-        let is_simple = |op: &Op<'_>| {
-            matches!(
-                op.unnamed(),
-                Op::Get { .. }
-                    | Op::Put { .. }
-                    | Op::Delete { .. }
-                    | Op::Increment { .. }
-                    | Op::Counter { .. }
-                    | Op::ExpireAt { .. }
-                    | Op::FieldPut { .. }
-                    | Op::FieldDelete { .. }
-                    | Op::FieldIncrement { .. }
-            )
-        };
+        let is_simple = |op: &Op<'_>| !matches!(op.unnamed(), Op::Clear | Op::Count | Op::Swap { .. });
         let is_quick = |commit: &Commit<'_>| {
             commit.ops.iter().all(|op| is_simple(&op.op))
                 && !commit

@@ -97,23 +97,23 @@ impl RaftReplica {
     /// The state after all earlier calls have taken effect. `None` if the replica has closed.
     pub async fn voter_state(&self) -> Option<VoterState> {
         let (reply, state) = oneshot::channel();
-        self.send_input(Input::Failover(FailoverInput::Describe(reply)));
+        self.inbox.send(Input::Failover(FailoverInput::Describe(reply)));
         state.await.ok()
     }
 
     /// Demotes the only other voter without its consent, if the grant is this member's and is still usable.
     pub fn continue_alone(&self, grant: Grant) {
-        self.send_input(Input::Failover(FailoverInput::Granted(grant)));
+        self.inbox.send(Input::Failover(FailoverInput::Granted(grant)));
     }
 
     /// Continues alone if the main group has excluded the only other voter.
     pub fn continue_without(&self, excluded: BTreeSet<MemberId>) {
-        self.send_input(Input::Failover(FailoverInput::Excluded(excluded)));
+        self.inbox.send(Input::Failover(FailoverInput::Excluded(excluded)));
     }
 
     /// Proposes to make a voter a learner, if this member is the leader.
     pub fn demote_member(&self, number: MemberId) {
-        self.send_input(Input::Change(MemberChange::Demote(number)));
+        self.inbox.send(Input::Change(MemberChange::Demote(number)));
     }
 
     /// On the leader, proves by a commit that the group no longer needs a grant. Returns the floor for its release.

@@ -85,7 +85,7 @@ impl RaftReplica {
     /// What this replica knows about the earlier runs of `member`. Returns `None` if this replica has closed.
     pub async fn footprint(&self, member: MemberId) -> Option<Footprint> {
         let (sender, footprint) = oneshot::channel();
-        self.inbox.send(Input::Footprint(member, sender)).ok()?;
+        self.inbox.send(Input::Footprint(member, sender));
         footprint.await.ok()
     }
 

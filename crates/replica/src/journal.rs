@@ -3,6 +3,8 @@
 //! Invariants:
 //! - A member acts on a record only when it and all earlier records are durable. One sync covers all pending
 //!   records.
+//! - A commit index is written with the next record, or when the engine's thread runs. A restarted member learns a
+//!   later one from the leader.
 //! - When a local snapshot is published, the log after it starts with a record of everything that the
 //!   snapshot lacks.
 //! - Another member's snapshot replaces the whole log, including later records; see [`SnapshotMeta::age`].
@@ -85,6 +87,10 @@ pub(crate) struct Journal {
     /// waits for the record.
     unsynced: VecDeque<(u64, u64, Option<Position>)>,
     syncs: VecDeque<Synced>,
+    /// The number and hard state of the last record, if it only advances the commit index and is not written.
+    unwritten_commit: Option<(u64, HardStateRecord)>,
+    /// The last record that needed a sync at the previous tick.
+    awaited_at_tick: Option<Position>,
     marks: Marks,
     /// The index of the current snapshot, and the value of `Marks::bytes` when it started.
     snapshot: (u64, u64),
@@ -115,6 +121,8 @@ impl Journal {
             unwritten: VecDeque::new(),
             unsynced: VecDeque::new(),
             syncs: VecDeque::new(),
+            unwritten_commit: None,
+            awaited_at_tick: None,
             marks: Marks::default(),
             snapshot: (0, 0),
             purged: 0,
@@ -163,18 +171,14 @@ impl Journal {
         let has_obsolete_segments = opened.log.status().bytes > marks.bytes + 2 * segment_bytes;
         let starts = if opened.log.next() > RAM_START { 1 } else { 2 };
         let journal = Self {
-            directory,
-            syncs: VecDeque::new(),
             log: Some(opened.log.clone()),
             age: snapshot.age,
-            start: None,
-            withheld: VecDeque::new(),
             unwritten: vec![start; starts].into(),
-            unsynced: VecDeque::new(),
             marks,
             snapshot: (snapshot.index, 0),
             purged: if has_obsolete_segments { 0 } else { from },
             segment_bytes,
+            ..Self::in_ram(directory)
         };
         Ok((journal, opened, found))
     }
@@ -230,14 +234,29 @@ impl Journal {
     /// # Errors
     /// `Disc` if the log has failed or is closed.
     pub(crate) fn append(&mut self, record: &Record) -> Result<(), GroupError> {
-        let Record { number, need, hard: HardStateRecord { term, .. }, .. } = *record;
-        if self.is_in_ram() || need == Need::Nothing {
+        let Record { number, need, hard, .. } = *record;
+        if self.is_in_ram() || need != Need::Sync {
             match self.unwritten.back_mut() {
                 Some(last) => last.number = number,
-                None => self.unsynced.push_back((number, term, None)),
+                None => self.unsynced.push_back((number, hard.term, None)),
+            }
+            if !self.is_in_ram() && (need == Need::Write || self.unwritten_commit.is_some()) {
+                self.unwritten_commit = Some((number, hard));
             }
             return Ok(());
         }
+        self.unwritten_commit = None;
+        self.queue(record)
+    }
+
+    /// Writes the commit index, unless a record has it.
+    pub(crate) fn write_commit_index(&mut self) -> Result<(), GroupError> {
+        let Some((number, hard)) = self.unwritten_commit.take() else { return Ok(()) };
+        self.queue(&Record { number, hard, entries: Vec::new(), need: Need::Write })
+    }
+
+    fn queue(&mut self, record: &Record) -> Result<(), GroupError> {
+        let Record { number, need, hard: HardStateRecord { term, .. }, .. } = *record;
         let bytes = self.encode(record.hard, record.entries.iter())?;
         self.release_start();
         let first = record.entries.first().map(|entry| entry.index);
@@ -280,8 +299,22 @@ impl Journal {
 
     /// Whether a record is unwritten, or an awaited record is not yet durable.
     pub(crate) fn is_syncing(&self) -> bool {
-        let awaited = self.unsynced.iter().rev().find_map(|(_, _, position)| *position);
-        !self.unwritten.is_empty() || awaited.is_some_and(|position| !self.has_synced(Some(position)))
+        !self.unwritten.is_empty() || !self.has_synced(self.last_awaited())
+    }
+
+    fn last_awaited(&self) -> Option<Position> {
+        self.unsynced.iter().rev().find_map(|(_, _, position)| *position)
+    }
+
+    /// Blocks until the records that were waiting for a sync at the previous call are durable, or the disk is full or
+    /// has failed. It checks for a full disk every `interval`.
+    pub(crate) fn wait_for_overdue_sync(&mut self, interval: Duration) {
+        if let (Some(log), Some(overdue)) = (&self.log, self.awaited_at_tick) {
+            while matches!(log.synced(overdue).wait(interval), Err(DiscError::Timeout { .. }))
+                && log.status().no_space.is_none()
+            {}
+        }
+        self.awaited_at_tick = self.last_awaited().filter(|_| self.allocation_failure().is_none());
     }
 
     /// The cause, if the log is full or nearly full and cannot grow.
@@ -413,6 +446,7 @@ impl Journal {
         let from = self.log.as_ref().map_or(1, Log::durable);
         snapshot.publish(&mut self.directory, from)?;
         self.unwritten.clear();
+        self.unwritten_commit = None;
         self.unsynced.clear();
         self.marks = Marks::starting_at(snapshot.snapshot.index + 1, from);
         self.snapshot = (snapshot.snapshot.index, 0);

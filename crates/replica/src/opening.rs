@@ -1,19 +1,22 @@
 //! Opens a member from its directory and starts it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 
 use mnemon_disc::LogConfig;
 use mnemon_disc::log::Opened;
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
-use mnemon_platform::channel::{Receiver, Sender, channel};
+use mnemon_platform::channel::Receiver;
 use mnemon_store::{SchemaWatcher, Store};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::clock::GroupClock;
 use crate::directory::{GroupDirectory, Membership, place};
-use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup, load_at_start, publish_at_start};
+use crate::engine::{
+    Driver, Engine, EngineContext, Failure, Inbox, Input, Links, load_at_start, publish_at_start,
+};
 use crate::error::GroupError;
 use crate::journal::Journal;
 use crate::log::MemoryLog;
@@ -30,7 +33,7 @@ pub struct Opening {
     pub(crate) engine: Engine,
     /// The log, unless the group is in RAM.
     pub(crate) opened: Option<Opened>,
-    pub(crate) inbox: Receiver<Input>,
+    pub(crate) inputs: Receiver<Input>,
     is_loaded: bool,
 }
 
@@ -57,18 +60,14 @@ impl RaftReplica {
     /// # Errors
     /// `NotMember`, `Damaged`, `Disc`.
     pub fn open(directory: GroupDirectory, setup: Setup) -> Result<Opening, GroupError> {
-        let (input_sender, inbox) = channel();
-        let waker = Waker::from(Arc::new(Wakeup(input_sender.clone())));
         let log: (LogConfig, Box<dyn MonotonicClock>) =
             (LogConfig::default(), Box::new(SystemMonotonicClock::new()));
-        Self::open_with(directory, setup, (input_sender, inbox), waker, log)
+        Self::open_with(directory, setup, log)
     }
 
     pub(crate) fn open_with(
         directory: GroupDirectory,
         setup: Setup,
-        (input_sender, inbox): (Sender<Input>, Receiver<Input>),
-        waker: Waker,
         (config, monotonic_clock): (LogConfig, Box<dyn MonotonicClock>),
     ) -> Result<Opening, GroupError> {
         let Setup { store, links, watcher, clock, timing, in_ram } = setup;
@@ -86,28 +85,28 @@ impl RaftReplica {
         if let Some(opened) = &opened {
             shared.statistics.log.get_or_init(|| opened.log.counters());
         }
+        let (inbox, inputs) = Inbox::new();
         let context = EngineContext {
             shared: shared.clone(),
             links: links.clone(),
             arrivals: arrivals.clone(),
             watcher,
             clock,
-            waker,
+            waker: Waker::from(inbox.clone()),
             timing,
         };
         *shared.last.lock() = member.log().last_entry();
         let engine = Engine::new(member, journal, base, context);
-        let (task, running) = (OnceLock::new(), Mutex::new(None));
         let raft_replica = Arc::new(Self {
             membership,
             shared,
             links,
-            inbox: input_sender,
-            task,
+            inbox,
+            is_in_ram: in_ram,
             arrivals: Arc::downgrade(&arrivals),
-            running,
+            running: Mutex::default(),
         });
-        Ok(Opening { raft_replica, engine, opened, inbox, is_loaded: false })
+        Ok(Opening { raft_replica, engine, opened, inputs, is_loaded: false })
     }
 }
 
@@ -135,19 +134,19 @@ impl Opening {
         self.opened.as_ref().is_some_and(|opened| opened.found.torn.is_some())
     }
 
-    /// [Loads](Self::load) the tables if necessary, and starts the member on its own thread. A RAM member also gets a
-    /// task on the runtime of its links, if there is one. Blocks while the tables load.
+    /// [Loads](Self::load) the tables if necessary, and starts the member on its own thread, and on a task of
+    /// the runtime of its links, if there is one. Blocks while the tables load.
     ///
     /// # Errors
     /// `Disc` or `Thread` if a thread cannot be spawned; `Damaged` if the tables cannot be loaded.
     pub fn start(self) -> Result<(), GroupError> {
-        let Self { raft_replica, mut engine, opened, inbox, .. } = self.load(&KnownDamage::new())?;
+        let Self { raft_replica, engine, opened, inputs, .. } = self.load(&KnownDamage::new())?;
         let group = raft_replica.links.group();
         publish_at_start(&engine);
         let mut workers = None;
         if let Some(opened) = opened {
-            let (_, committer, others, found) = opened.start_preparer_only()?;
-            (engine.committer, workers) = (Some(committer), Some(others));
+            let (_, started, found) = opened.start()?;
+            workers = Some(started);
             if let Some(torn) = &found.torn {
                 let (file, offset) = (&torn.file, torn.offset);
                 tracing::warn!(group = group.0, %file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
@@ -155,25 +154,21 @@ impl Opening {
         }
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
         let runtime = raft_replica.links.runtime().or_else(|| Handle::try_current().ok());
-        let task = runtime.filter(|_| workers.is_none()).map(|runtime| (runtime, driver.clone()));
+        let runtime = runtime.filter(|_| !shared.store.is_disc_only());
         let engine = mnemon_platform::thread::spawn("group-main", move || {
-            let (failure, committer) = driver.run_thread(&inbox);
-            if let Some(cause) = &failure {
+            let failure = driver.run_thread(&inputs, runtime);
+            if let Some(Failure { cause, is_damage }) = &failure {
+                shared.is_damaged.store(*is_damage, Ordering::SeqCst);
                 tracing::error!(
                     group = group.0,
                     cause,
                     "this node's copy of the cluster's tables failed and is closing"
                 );
             }
-            shared.close(failure);
+            shared.close(failure.map(|failure| failure.cause));
             shared.store.stop_flushes_and_compactions();
-            committer
         });
         let engine = engine.map_err(GroupError::Thread)?;
-        if let Some((runtime, driver)) = task {
-            raft_replica.task.get_or_init(|| Arc::downgrade(&driver));
-            runtime.spawn(driver.run_task());
-        }
         *raft_replica.running.lock() = Some(Running { engine, workers });
         Ok(())
     }

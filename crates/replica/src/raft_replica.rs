@@ -3,14 +3,12 @@
 
 use std::future::Future;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_control::FormatLevel;
 use mnemon_derive::ThreadSafe;
-use mnemon_disc::log::Purpose;
-use mnemon_disc::log::{Committer, Workers};
-use mnemon_platform::channel::Sender;
+use mnemon_disc::log::{Purpose, Workers};
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::call::{CallResult, Declined};
 use mnemon_store::{
@@ -23,7 +21,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::directory::Membership;
 use crate::encoded_body::EncodedBody;
-use crate::engine::{Driver, Input, Links};
+use crate::engine::{Driver, Inbox, Input, Links};
 use crate::entry::{Body, SCHEMA_PIPELINE};
 use crate::error::GroupError;
 use crate::log_position::LogPosition;
@@ -44,16 +42,15 @@ pub struct RaftReplica {
     pub(crate) membership: Membership,
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<dyn Links>,
-    pub(crate) inbox: Sender<Input>,
-    /// Set for a RAM group while its task runs.
-    pub(crate) task: OnceLock<Weak<Driver>>,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) is_in_ram: bool,
     /// Weak, so that a table handle does not keep the directory of a closed replica locked.
     pub(crate) arrivals: Weak<Mutex<SnapshotReceiver>>,
     pub(crate) running: Mutex<Option<Running>>,
 }
 
 pub(crate) struct Running {
-    pub(crate) engine: JoinHandle<Option<Committer>>,
+    pub(crate) engine: JoinHandle<()>,
     /// The log's worker threads, or `None` for a RAM group.
     pub(crate) workers: Option<Workers>,
 }
@@ -122,7 +119,7 @@ impl RaftReplica {
             return;
         }
         match decode_frame(from, frame) {
-            Ok(frame) => self.send_input(Input::Frame(frame)),
+            Ok(frame) => self.inbox.send(Input::Frame(frame)),
             Err(cause) => {
                 let node = members::node_name(&self.shared.status.borrow().members, from);
                 let group = self.links.group();
@@ -139,38 +136,38 @@ impl RaftReplica {
         let arrived =
             self.arrivals.upgrade().ok_or(GroupError::Store(StoreError::Closed))?.lock().take(from, part)?;
         if let Some(arrived) = arrived {
-            self.send_input(Input::ReceivedSnapshot(Box::new(arrived)));
+            self.inbox.send(Input::ReceivedSnapshot(Box::new(arrived)));
         }
         Ok(())
     }
 
     /// Reports that messages to `member` may have been lost.
     pub fn lost(&self, member: MemberId) {
-        self.send_input(Input::Lost(member));
+        self.inbox.send(Input::Lost(member));
     }
 
     /// Reports that the connection to a member's node has closed or has been silent for `silence`. Must be
     /// called for every closed connection, because a sleeping member relies on it.
     pub fn parted(&self, member: MemberId, silence: Duration) {
         let silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
-        self.send_input(Input::Disconnected(member, silent_ms));
+        self.inbox.send(Input::Disconnected(member, silent_ms));
     }
 
     /// Requests a leadership transfer to member `to`.
     pub fn hand_over(&self, to: MemberId) {
-        self.send_input(Input::HandOver(to));
+        self.inbox.send(Input::HandOver(to));
     }
 
     /// Proposes adding a node, if this member is the leader. The group assigns the member ID, or the registry
     /// does for a RAM group. Watch the [status](Self::status) for the result and retry if necessary. The new
     /// member replaces member `replaces`, if given.
     pub fn add_member(&self, member: members::Member, replaces: Option<MemberId>) {
-        self.send_input(Input::Change(MemberChange::Add { member, replaces }));
+        self.inbox.send(Input::Change(MemberChange::Add { member, replaces }));
     }
 
     /// Proposes removing a member, if this member is the leader. See [`Self::add_member`].
     pub fn remove_member(&self, number: MemberId) {
-        self.send_input(Input::Change(MemberChange::Remove(number)));
+        self.inbox.send(Input::Change(MemberChange::Remove(number)));
     }
 
     /// Records this member's new address.
@@ -217,7 +214,7 @@ impl RaftReplica {
     /// Describes this replica's log, after all earlier calls have taken effect. `None` if the replica has closed.
     pub fn summarize_log(&self) -> impl Future<Output = Option<LogSummary>> + Send + use<> {
         let (reply, summary) = oneshot::channel();
-        self.send_input(Input::Summarize(reply));
+        self.inbox.send(Input::Summarize(reply));
         async move { summary.await.ok() }
     }
 
@@ -225,20 +222,20 @@ impl RaftReplica {
     /// entries that it lacks. Has no effect within an election timeout of a leader's last message.
     pub fn recover(&self, survivors: Survivors) {
         if survivors.voter.number == self.membership.member && !self.awaits_first_snapshot() {
-            self.send_input(Input::Recover(survivors));
+            self.inbox.send(Input::Recover(survivors));
         }
     }
 
     /// Stops this replica for a recovery. Once its [status](Self::status) reports `is_fenced`,
     /// [`Self::last_entry`] no longer changes.
     pub fn fence(&self) {
-        self.send_input(Input::Fence);
+        self.inbox.send(Input::Fence);
     }
 
     /// Continues the group with this fenced replica as its only voter. All other members with IDs up to
     /// `last_member` must be fenced or gone.
     pub fn start_generation(&self, own: members::Member, last_member: MemberId) {
-        self.send_input(Input::StartGeneration(own, last_member));
+        self.inbox.send(Input::StartGeneration(own, last_member));
     }
 
     /// Term and index of this member's last log entry. Among survivors, the highest has the most complete
@@ -357,31 +354,17 @@ impl RaftReplica {
     /// Stops the member. Everything that it acknowledged is on disk. Pending requests fail with an unknown
     /// outcome. Blocks.
     pub fn close(&self) {
-        self.send_input(Input::End);
+        self.inbox.send(Input::End);
         if let Some(Running { engine, workers }) = mnemon_platform::lock_blocking(&self.running).take() {
             // The engine may drop the last reference itself. It then exits without being joined.
-            if engine.is_current() {
+            if engine.is_current() || Driver::is_in_turn() {
                 return;
             }
-            let ended = engine.join();
             // The thread has already logged any panic.
-            let closed = match (workers, ended.ok().flatten()) {
-                (Some(workers), Some(committer)) => workers.close_with(committer),
-                (Some(workers), None) => workers.close(),
-                (None, _) => Ok(()),
-            };
-            if let Err(cause) = closed {
+            drop(engine.join());
+            if let Some(Err(cause)) = workers.map(Workers::close) {
                 tracing::warn!(group = self.links.group().0, %cause, "the Raft log was not closed cleanly");
             }
-        }
-    }
-
-    /// Sends an input to the engine. Send errors are ignored: if the engine has failed, callers learn that
-    /// from their results.
-    pub(crate) fn send_input(&self, input: Input) {
-        match self.task.get().and_then(Weak::upgrade) {
-            Some(task) if matches!(input, Input::Frame(_) | Input::CheckForWork) => task.queue(input),
-            _ => drop(self.inbox.send(input)),
         }
     }
 
@@ -394,7 +377,7 @@ impl RaftReplica {
         let is_redefinition = matches!(body, Body::Guarded(GuardedChange::Redefine { .. }));
         let pipeline = is_redefinition.then_some(SCHEMA_PIPELINE);
         let answer = self.shared.queue_in_pipeline(made_at, pipeline, body)?;
-        self.send_input(Input::CheckForWork);
+        self.inbox.send(Input::CheckForWork);
         Ok(answer)
     }
 
@@ -433,9 +416,9 @@ impl RaftReplica {
         let (pipeline, is_fill) = (Some(given.pipeline), given.lease.is_some());
         let body = EncodedBody::of_op(pipeline, is_fill, given.request.copied(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
-        let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
+        let now_ms = if self.is_in_ram { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
         let answer = self.shared.queue_encoded(made_at, body.holding(reservation), now_ms)?;
-        self.send_input(Input::CheckForWork);
+        self.inbox.send(Input::CheckForWork);
         Ok(answer)
     }
 
@@ -463,7 +446,7 @@ impl RaftReplica {
         body: &Body<'_>,
     ) -> CommitResult<Result<Applied, StoreError>> {
         let queued = self.shared.queue_in_pipeline(made_at, pipeline, body);
-        match queued.inspect(|_| self.send_input(Input::CheckForWork)).map(|answer| self.metered(answer)) {
+        match queued.inspect(|_| self.inbox.send(Input::CheckForWork)).map(|answer| self.metered(answer)) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,
@@ -506,11 +489,10 @@ impl Replica for RaftReplica {
         }
         let (reader, answer) = oneshot::channel();
         self.shared.readers.lock().push(reader);
-        self.send_input(Input::CheckForWork);
+        self.inbox.send(Input::CheckForWork);
         let answer = self.metered(answer);
         let barrier = async move { answer.await.unwrap_or(Err(StoreError::Closed)) };
-        let is_in_ram = self.task.get().is_some();
-        CommitResult::Later(if is_in_ram {
+        CommitResult::Later(if self.is_in_ram {
             Box::pin(barrier)
         } else {
             Box::pin(self.shared.stall.limit(barrier))

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_platform::channel::Sender;
 use mnemon_store::group::WriteHold;
 use mnemon_store::two_phase::{Step, Unfinished};
 use mnemon_store::{
@@ -15,7 +14,7 @@ use mnemon_store::{
 };
 
 use crate::acknowledgements::copied;
-use crate::engine::Input;
+use crate::engine::{Inbox, Input};
 use crate::entry::Body;
 use crate::members::{Member, MemberId};
 use crate::proposals::Answer;
@@ -34,7 +33,7 @@ const ABORT_AFTER_MS: u64 = 2_000;
 /// the caller has no table ID and cannot release the table name itself.
 struct Withdrawal<'a> {
     shared: &'a Shared,
-    inbox: &'a Sender<Input>,
+    inbox: &'a Inbox,
     /// The requested table name, or `None` once the reply has arrived.
     name: Option<String>,
     /// This replica's applied index just before it proposed the reservation.
@@ -47,7 +46,7 @@ impl Drop for Withdrawal<'_> {
             // The withdrawal is applied after the request. If the replica has closed, the name is released
             // when the replica restarts.
             drop(self.shared.queue(self.as_of, &Body::Withdraw { name, as_of: self.as_of }));
-            drop(self.inbox.send(Input::CheckForWork));
+            self.inbox.send(Input::CheckForWork);
         }
     }
 }
@@ -85,7 +84,7 @@ impl Group for RaftReplica {
             let _turn = shared.reserving.lock().await;
             let (name, as_of) = (table.name.clone(), shared.applied());
             let answer = shared.queue(as_of, &Body::Table(table))?;
-            drop(inbox.send(Input::CheckForWork));
+            inbox.send(Input::CheckForWork);
             let mut withdrawal = Withdrawal { shared: &shared, inbox: &inbox, name: Some(name), as_of };
             match answer.await {
                 Ok(Answer::Table(answer)) => {

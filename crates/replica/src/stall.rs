@@ -1,4 +1,4 @@
-//! Enforces the deadlines of requests while the engine's thread is blocked on the disk, and cannot do so itself.
+//! Enforces the deadlines of requests while the engine's thread waits for the disk, and cannot do so itself.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -34,6 +34,7 @@ use crate::quarantine::Quarantine;
 use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
+pub(crate) use proposers::ProposalNumbers;
 use recent_writes::RecentWrites;
 use transactions::Transactions;
 
@@ -44,7 +45,7 @@ pub(crate) struct StateMachine {
     pub(crate) time_ms: u64,
     /// For each member that has made proposals: its latest start number (which increases with each restart)
     /// and its last applied proposal number.
-    applied: BTreeMap<MemberId, (u64, u64)>,
+    applied: ProposalNumbers,
     /// For each table whose schema was transformed, the index of the entry that allowed ordinary writes
     /// again.
     reshaped_at: BTreeMap<TableId, u64>,

@@ -48,6 +48,7 @@ pub(crate) struct Statistics {
     /// On the leader, the number of entries by which the slowest active member lags.
     ahead: AtomicU64,
     followers: Mutex<BTreeMap<MemberId, FollowerLag>>,
+    pub(crate) entries_built: AtomicU64,
     elections_won: AtomicU64,
     last_term_led: AtomicU64,
 }
@@ -98,6 +99,12 @@ impl RaftReplica {
     #[must_use]
     pub fn elections_won(&self) -> u64 {
         self.shared.statistics.elections_won.load(Relaxed)
+    }
+
+    /// The entries with proposals that this replica has appended as the leader since it was opened.
+    #[must_use]
+    pub fn entries_built(&self) -> u64 {
+        self.shared.statistics.entries_built.load(Relaxed)
     }
 
     /// The counters of this replica's log. They are zero for a RAM replica.

@@ -97,7 +97,7 @@ impl RaftReplica {
     /// `Disc`, `AlreadyMember`; `Store` if the replica has closed.
     pub async fn save_to(&self, directory: GroupDirectory) -> Result<(), GroupError> {
         let (reply, saved) = tokio::sync::oneshot::channel();
-        self.send_input(Input::Save(Box::new(directory), reply));
+        self.inbox.send(Input::Save(Box::new(directory), reply));
         saved.await.map_err(|_| ended())?
     }
 }

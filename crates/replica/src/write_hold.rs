@@ -79,7 +79,7 @@ pub(crate) fn begin(replica: Arc<RaftReplica>, ttl_ms: u64) -> Option<Box<dyn Wr
     let until_ms = replica.store().monotonic_ms() + LAPSE_AFTER_MS;
     let number = replica.shared.hold.lock().begin(SnapshotRequest { term, ttl_ms, reply }, until_ms)?;
     // The engine's thread ends the hold on time, even if the caller's runtime is blocked.
-    drop(replica.inbox.send(Input::CheckForWork));
+    replica.inbox.send_to_thread(Input::CheckForWork);
     Some(Box::new(LeaderHold { replica, number, term, snapshot }))
 }
 
@@ -88,7 +88,7 @@ impl LeaderHold {
     fn end(&self) -> bool {
         let was_intact = self.replica.shared.hold.lock().end(self.number);
         if was_intact {
-            drop(self.replica.inbox.send(Input::CheckForWork));
+            self.replica.inbox.send_to_thread(Input::CheckForWork);
         }
         was_intact
     }

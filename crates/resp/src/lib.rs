@@ -66,7 +66,7 @@ pub use host::{ClientInfo, ClusterMap, ClusterNode, Host, Settings, Topology};
 pub use keyspace::KeyspaceEvents;
 pub use mnemon_tls::{TlsError, TlsSettings};
 pub use sentinel::{Endpoint, SentinelSettings, SentinelView};
-pub use server::{Server, ServerConfig};
+pub use server::{IoThreads, Server, ServerConfig};
 pub use slowlog::SlowCommand;
 pub use stats::{CommandTotals, FamilyLatency, Stats, Totals};
 pub use users::{Grant, UserSpec};

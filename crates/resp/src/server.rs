@@ -7,8 +7,8 @@
 mod acceptor;
 mod connection_slot;
 mod heartbeat;
+mod io_threads;
 mod notifier;
-mod thread;
 mod tree;
 
 use std::net::SocketAddr;
@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use mnemon_otp::{ChildSpec, System};
 use mnemon_platform::net::BoundListener;
-use mnemon_platform::thread::{JoinHandle, parallelism};
+use mnemon_platform::thread::parallelism;
 use mnemon_table::Catalog;
 use mnemon_tls::{Acceptor, TlsSettings};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 
 use crate::bounds::Bounds;
 use crate::error::RespError;
@@ -31,14 +31,13 @@ use crate::keyspace::KeyspaceEvents;
 use crate::protocol::Limits;
 use crate::sentinel::SentinelSettings;
 use crate::users::UserSpec;
-use acceptor::Transport;
+use acceptor::{Transport, close_gracefully};
 pub(crate) use connection_slot::ConnectionSlot;
+pub use io_threads::IoThreads;
 use tree::Plan;
 
 /// How long the processes may take to start.
 const START_WITHIN: Duration = Duration::from_secs(10);
-/// How long a shutdown waits for the I/O threads.
-const SHUTDOWN_WITHIN: Duration = Duration::from_secs(5);
 
 /// Server configuration.
 #[derive(Debug, Clone)]
@@ -116,9 +115,7 @@ pub struct Server {
     sentinel_addr: Option<SocketAddr>,
     host: Arc<Host>,
     stop: watch::Sender<bool>,
-    threads: Vec<JoinHandle<()>>,
-    /// Closed when the last thread exits.
-    ended: mpsc::Receiver<()>,
+    threads: Arc<IoThreads>,
     plan: Arc<Plan>,
 }
 
@@ -135,14 +132,14 @@ impl Drop for Server {
 }
 
 impl Server {
-    /// Binds the listeners and starts the I/O threads (named `resp-0`, `resp-1`, …) and their processes in a
-    /// new process system.
+    /// Binds the listeners and starts the I/O threads and their processes in a new process system.
     ///
     /// # Errors
     /// Returns `Bind` if an address cannot be bound, `Tls` if the certificate or key is unusable, `Thread` if
     /// a thread cannot be created, and `Process` if a process does not start.
     pub fn bind(config: ServerConfig, catalog: Arc<Catalog>) -> Result<Self, RespError> {
-        let server = Self::listen(config, catalog)?;
+        let threads = IoThreads::start(config.threads, &catalog)?;
+        let server = Self::listen(config, catalog, threads)?;
         let Some(runtime) = server.plan.runtimes.first() else {
             return Err(RespError::Process("no I/O thread is available to run them".to_owned()));
         };
@@ -157,12 +154,15 @@ impl Server {
         }
     }
 
-    /// Listens and starts the I/O threads. Clients wait until the server's [`child`](Self::child) is started.
+    /// Listens, to serve clients on `threads` instead of `config.threads` new ones. Clients wait until the server's [`child`](Self::child) is started.
     ///
     /// # Errors
-    /// Returns `Bind` if an address cannot be bound, `Tls` if the certificate or key is unusable, and
-    /// `Thread` if a thread cannot be created.
-    pub fn listen(config: ServerConfig, catalog: Arc<Catalog>) -> Result<Self, RespError> {
+    /// Returns `Bind` if an address cannot be bound, and `Tls` if the certificate or key is unusable.
+    pub fn listen(
+        config: ServerConfig,
+        catalog: Arc<Catalog>,
+        threads: Arc<IoThreads>,
+    ) -> Result<Self, RespError> {
         let tls = config.tls.clone().map(|tls| Acceptor::new(tls, &[])).transpose()?.map(Arc::new);
         let secure_addr = config.tls.as_ref().and_then(|tls| tls.addr);
         let (listener, addr) = listen(config.addr)?;
@@ -176,29 +176,18 @@ impl Server {
         let tls_addr = listen_at(secure_addr, true, Mode::Standalone)?.or(tls.as_ref().map(|_| addr));
         let cluster_addr = listen_at(config.cluster_addr, false, Mode::Cluster)?;
         let sentinel_addr = listen_at(config.sentinel_addr, is_secure, Mode::Sentinel)?;
-        let count = config.threads.max(1);
+        let runtimes = threads.runtimes().to_vec();
         let ServerConfig { password, users, bounds, keyspace_events, sentinel, limits, .. } = config;
         let sentinel =
             sentinel.map(|of| SentinelSettings { port: sentinel_addr.map(|addr| addr.port()), ..of });
-        let settings = Settings { addr, password, users, threads: count, bounds, keyspace_events, sentinel };
+        let settings =
+            Settings { addr, password, users, threads: runtimes.len(), bounds, keyspace_events, sentinel };
         let host = Arc::new(Host::new(catalog, settings));
         let (stop, stopped) = watch::channel(false);
-        let (alive, ended) = mpsc::channel(1);
-        let (mut threads, mut runtimes, mut plans) = (vec![], vec![], vec![]);
-        for number in 0..count {
-            let (plan, given) = oneshot::channel();
-            let (thread, runtime) = thread::start(number, host.clone(), given, alive.clone())?;
-            threads.push(thread);
-            plans.push(plan);
-            runtimes.push(runtime);
-        }
+        threads.serve(&host);
         let open_listeners = Mutex::new(open_listeners);
         let plan = Arc::new(Plan { host: host.clone(), limits, tls, runtimes, open_listeners, stopped });
-        for given in plans {
-            // A send fails only if the thread has already exited, which `is_serving` reports.
-            drop(given.send(plan.clone()));
-        }
-        Ok(Self { addr, tls_addr, cluster_addr, sentinel_addr, host, stop, threads, ended, plan })
+        Ok(Self { addr, tls_addr, cluster_addr, sentinel_addr, host, stop, threads, plan })
     }
 
     /// The server's supervision tree, as a child specification. Its processes run on the server's own I/O
@@ -233,38 +222,28 @@ impl Server {
         self.cluster_addr
     }
 
-    /// Whether all I/O threads are running. A thread exits early only by panicking.
-    #[must_use]
-    pub fn is_serving(&self) -> bool {
-        !self.threads.iter().any(JoinHandle::is_finished)
-    }
-
     /// The state shared by the clients, including settings and counters.
     #[must_use]
     pub fn host(&self) -> &Arc<Host> {
         &self.host
     }
 
-    /// Stops listening, replies to the commands already received, closes all connections, and waits up to
-    /// five seconds for the threads. Must run inside a tokio runtime with a timer. Dropping the server does
-    /// the same without waiting.
+    /// Stops listening, replies to the commands already received, and closes all connections. The I/O threads continue.
+    pub async fn close(&self) {
+        self.stop.send_replace(true);
+        self.plan.open_listeners.lock().clear();
+        close_gracefully(&self.host).await;
+    }
+
+    /// Like [`close`](Self::close), but also [stops](IoThreads::stop) the threads. Must run inside a tokio runtime with
+    /// a timer. Dropping the server and its threads does the same without waiting.
     ///
     /// # Errors
     /// Returns `ShutdownTimeout` if some threads are still running after five seconds.
-    pub async fn shutdown(mut self) -> Result<(), RespError> {
+    pub async fn shutdown(self) -> Result<(), RespError> {
         self.stop.send_replace(true);
         self.plan.open_listeners.lock().clear();
-        let in_time = tokio::time::timeout(SHUTDOWN_WITHIN, self.ended.recv()).await.is_ok();
-        if !in_time {
-            let busy = self.threads.iter().filter(|thread| !thread.is_finished()).count();
-            let deadline_ms = u64::try_from(SHUTDOWN_WITHIN.as_millis()).unwrap_or(u64::MAX);
-            return Err(RespError::ShutdownTimeout { busy, deadline_ms });
-        }
-        for thread in self.threads.drain(..) {
-            // The thread is about to return. The panic hook has already reported any panic.
-            let _ = thread.join();
-        }
-        Ok(())
+        self.threads.stop().await
     }
 }
 

@@ -55,6 +55,7 @@ pub struct Stats {
     /// The lookups of routed calls, which may run on any thread.
     routed_hits: AtomicU64,
     routed_misses: AtomicU64,
+    pub(crate) script_runs: AtomicU64,
     /// The time of the last sample, the totals at that time, and the computed rates.
     sampled: Mutex<(u64, Rates, Rates)>,
 }
@@ -72,6 +73,8 @@ pub(crate) struct Rates {
 pub struct Totals {
     /// Commands executed since the start.
     pub commands: u64,
+    /// Runs of scripts, including repeated ones and those for other nodes.
+    pub script_runs: u64,
     /// Connections accepted since the start.
     pub accepted: u64,
     /// Connections that are open.
@@ -112,6 +115,7 @@ impl Stats {
             errors: ErrorCounts::default(),
             routed_hits: AtomicU64::default(),
             routed_misses: AtomicU64::default(),
+            script_runs: AtomicU64::default(),
             sampled: Mutex::default(),
         }
     }
@@ -144,6 +148,7 @@ impl Stats {
             rejected: self.limits.hits(Limit::Clients),
             bad_requests: self.limits.hits(Limit::Request),
             out_of_memory: self.limits.hits(Limit::Memory),
+            script_runs: self.script_runs.load(Relaxed),
             hits: self.routed_hits.load(Relaxed),
             misses: self.routed_misses.load(Relaxed),
             errors: self

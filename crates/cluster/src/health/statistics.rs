@@ -16,12 +16,14 @@ use super::status::ClusterStatus;
 pub(crate) struct ReplicaTotals {
     logs: LogStatistics,
     elections_won: u64,
+    entries: u64,
 }
 
 impl ReplicaTotals {
     pub(crate) fn add(&mut self, replica: &RaftReplica) {
         self.logs.add(&replica.log_statistics());
         self.elections_won += replica.elections_won();
+        self.entries += replica.entries_built();
     }
 }
 
@@ -33,8 +35,11 @@ impl ClusterStatus {
 
     /// This node's replication metrics.
     pub fn replication(&self) -> Replication {
+        let ReplicaTotals { elections_won, entries, .. } = self.copies.totals();
         let mut report = Replication {
-            elections_won: self.copies.totals().elections_won,
+            elections_won,
+            entries,
+            messages: self.peers.links().writes(),
             forwarded: self.controller.services.traffic.sent.load(Relaxed),
             received: self.controller.services.traffic.received.load(Relaxed),
             ..Replication::default()

@@ -21,10 +21,15 @@ use tokio::time::Instant;
 use super::node_state::Duty;
 use super::peers::Peers;
 use super::wire::{CONSENSUS, Reply, Request, decode, encode};
-use super::workers::class_of;
 
 /// Timeout for transferring one part of a snapshot.
 const PART_WITHIN: Duration = Duration::from_secs(60);
+
+/// The class of a group's log entries and forwarded requests. They arrive on the worker that runs the group's commits.
+/// Heartbeats and votes use the node's runtime, so that load does not delay them.
+pub(crate) fn class_of(group: GroupId) -> Class {
+    Class::Data(group.slot().0)
+}
 
 /// Maps a group's member IDs to nodes, excluding this node. It is ordered, so all nodes ask members in the same order.
 #[derive(Default)]
@@ -191,9 +196,14 @@ impl mnemon_replica::Links for GroupLinks {
         self.send_on(Class::Urgent, to, frame);
     }
 
+    fn send_for_reader(&self, to: MemberId, frame: Vec<u8>) {
+        let class = class_of(self.group);
+        let is_clear = self.numbers.node_of(to).is_some_and(|node| self.peers.links().is_clear(node, class));
+        self.send_on(if is_clear { class } else { Class::Urgent }, to, frame);
+    }
+
     fn runtime(&self) -> Option<Handle> {
-        let Class::Data(key) = class_of(self.group) else { return None };
-        self.peers.links().worker(key).cloned()
+        self.peers.links().worker(self.group.slot().0).cloned()
     }
 
     fn has_caught_up(

@@ -12,9 +12,9 @@ use mnemon_table::router::{Protocol, Transport};
 use mnemon_table::{Catalog, Placing};
 
 use super::Services;
+use crate::network::group_links::class_of;
 use crate::network::node_state::{Duty, NodeState};
 use crate::network::wire::{Reply, Request, decode, encode};
-use crate::network::workers::class_of;
 use crate::placement::allocator::{ClusterTables, RUN_WITHIN};
 
 /// The space for the envelope of a forwarded request's reply.

@@ -58,16 +58,6 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// Starts only the preparer thread and returns the committer for the caller to drive. This suits a caller
-    /// that waits for every sync anyway.
-    ///
-    /// # Errors
-    /// `Io` if a thread cannot be spawned.
-    pub fn start_preparer_only(self) -> Result<(Log, Committer, Workers, Found), DiscError> {
-        let workers = Workers::beside(self.log.shared.clone(), self.preparer)?;
-        Ok((self.log, self.committer, workers, self.found))
-    }
-
     /// Starts the threads.
     ///
     /// # Errors

@@ -41,21 +41,6 @@ impl Workers {
         Ok(workers)
     }
 
-    /// Starts only the preparer, for an owner that drives the committer by calling [`Committer::step`].
-    pub(crate) fn beside(shared: Arc<Shared>, preparer: Preparer) -> Result<Self, DiscError> {
-        let preparer = Mutex::new(Some(spawn_preparer(preparer)?));
-        Ok(Self { shared, committer: Mutex::new(CommitterThread::Ended(Ok(()))), preparer })
-    }
-
-    /// Closes the log like [`close`](Self::close), when the caller has been calling [`Committer::step`] itself.
-    ///
-    /// # Errors
-    /// The error that failed the log, or `Io` if a thread cannot be spawned.
-    pub fn close_with(mut self, committer: Committer) -> Result<(), DiscError> {
-        *self.committer.get_mut() = CommitterThread::Working(spawn(committer)?);
-        self.end()
-    }
-
     /// Returns a handle for supervising the committer. The committer runs as long as a handle exists. When
     /// the last handle is dropped, it finishes the current batch and leaves its thread, and the next call
     /// restarts it on a new thread. Entries appended in between are queued, not lost. This call waits for the

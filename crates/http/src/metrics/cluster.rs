@@ -39,6 +39,13 @@ pub(super) fn write_cluster_metrics(node: &dyn MonitoredNode, text: &mut Exposit
             of.elections_won,
         ),
         (
+            "mnemon_raft_entries_total",
+            Counter,
+            "Log entries that this node has built as a leader.",
+            of.entries,
+        ),
+        ("mnemon_link_messages_total", Counter, "Writes to the connections to other nodes.", of.messages),
+        (
             "mnemon_forwarded_requests_total",
             Counter,
             "Requests or batches sent to other nodes.",

@@ -15,6 +15,7 @@ pub(crate) struct HttpSettings {
     pub(crate) hosts: Vec<String>,
     pub(crate) fetcher: Option<Arc<dyn Fetcher>>,
     pub(crate) logs: Option<LogBuffer>,
+    pub(crate) allocations: Option<fn() -> u64>,
     /// The users' roles for the HTTP API.
     pub(crate) roles: Vec<RoleSpec>,
     pub(crate) alarms: Vec<AlarmLimit>,
@@ -66,6 +67,13 @@ impl NodeBuilder {
     #[must_use]
     pub fn logs(mut self, logs: LogBuffer) -> Self {
         self.servers.operators.logs = Some(logs);
+        self
+    }
+
+    /// Reports the result of `allocations` as `mnemon_allocations_total`. Default: there is no such metric.
+    #[must_use]
+    pub fn allocation_counter(mut self, allocations: fn() -> u64) -> Self {
+        self.servers.operators.allocations = Some(allocations);
         self
     }
 }

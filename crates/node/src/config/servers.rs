@@ -26,16 +26,6 @@ pub(crate) struct ServerSettings {
 }
 
 impl ServerSettings {
-    /// The number of threads that will serve Redis clients.
-    #[cfg_attr(not(feature = "resp"), allow(clippy::unused_self, reason = "there is no such server"))]
-    pub(crate) fn io_threads(&self) -> usize {
-        #[cfg(feature = "resp")]
-        if self.clients.address.is_some() {
-            return self.clients.threads.unwrap_or_else(|| mnemon_resp::ServerConfig::default().threads);
-        }
-        0
-    }
-
     #[cfg_attr(
         not(any(feature = "resp", feature = "line")),
         allow(unused_variables, clippy::unnecessary_wraps, reason = "there is nothing to check")

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use mnemon_disc::volume;
 use mnemon_http::{Check, Weight};
-use mnemon_resp::Server;
 use mnemon_table::{TableDamage, TableLoading};
 
 use super::NodeMonitor;
@@ -47,8 +46,7 @@ impl NodeMonitor {
     }
 
     fn resp_failure(&self) -> Option<String> {
-        let serves = self.clients.server().as_ref().is_some_and(Server::is_serving);
-        (self.clients.host().is_some() && !serves && !self.is_stopping.load(Relaxed))
+        (self.clients.has_lost_thread() && !self.is_stopping.load(Relaxed))
             .then(|| "a thread that serves Redis clients has exited; restart the node".to_owned())
     }
 

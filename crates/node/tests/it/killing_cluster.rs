@@ -40,7 +40,7 @@ const DATABASES: [(u8, &str); 4] = [
     (5, "PARTITIONS 2 COPIES 1 CONSISTENCY eventual"),
 ];
 
-async fn start(name: &str, join: Option<&Node>) -> Node {
+pub(crate) async fn start(name: &str, join: Option<&Node>) -> Node {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = Node::builder().name(name).resp(any).resp_threads(1).cluster(any).busy_poll(Duration::ZERO);
     let seed = join.and_then(Node::cluster_addr).map(|address| address.to_string());
@@ -48,7 +48,7 @@ async fn start(name: &str, join: Option<&Node>) -> Node {
 }
 
 /// Repeats a command until its reply is the line `expected`.
-async fn expect(node: &Node, database: u8, command: &str, expected: &str) {
+pub(crate) async fn expect(node: &Node, database: u8, command: &str, expected: &str) {
     let mut client = BufReader::new(crate::connect(node.resp_addr().expect("RESP")));
     let (select, line) = (format!("SELECT {database}\r\n"), format!("{command}\r\n"));
     wait_until(&format!("{} db{database}: {command} returns {expected}", node.name()), || {

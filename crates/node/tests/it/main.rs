@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
 
 mod backups;
+mod blocked_thread;
 mod clock;
 mod crashes;
 mod damage;

@@ -1,6 +1,5 @@
 //! Applies committed entries: commits to the tables, and membership changes to the Raft configuration.
 
-use mnemon_store::memory::Reservation;
 use raft::eraftpb::{Entry as LogEntry, EntryType};
 
 use super::driver::Runner;
@@ -72,9 +71,7 @@ impl Engine {
         self.has_committed = self.member.is_leader();
         self.context.shared.publish_machine(&self.machine);
         self.context.shared.set_applied(last);
-        if self.has_applied_log() {
-            self.effects_memory = Reservation::NONE;
-        }
+        self.in_flight.remove_applied(last, || self.context.shared.store.monotonic_ms());
         self.reply_to_callers();
         self.reads.applied(last);
         Ok(())

@@ -1,15 +1,15 @@
 //! Runs [calls](mnemon_store::call) on the leader, and builds the entry that has their effects.
 //!
 //! Invariants:
-//! - Calls run only when the whole log is applied, and their entry is the next. Log matching then makes the entry valid
-//!   wherever it is committed.
+//! - Calls read the state after the whole log (see `in_flight.rs`), and their entry is the next. Log matching then makes
+//!   the entry valid wherever it is committed.
 //! - One entry has the effects and the proposals of their calls. A call runs only if its proposal will not be skipped,
 //!   so it takes effect exactly if its proposer receives the reply.
-//! - Calls run on the engine's thread, because one of their commands may be slow.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
-use mnemon_store::call::{CallResult, Declined, Leader, Ran};
+use mnemon_store::call::{CallResult, Declined, Leader, Ran, UnappliedRows};
 use mnemon_store::memory::Reservation;
 use mnemon_store::receipts::RequestId;
 use mnemon_store::{Store, StoreError, TableId};
@@ -23,15 +23,20 @@ use crate::state_machine::StateMachine;
 /// The most bytes of effects in an entry. With the other proposals and the replies, it must fit into one message.
 const EFFECTS_BYTES_MAX: usize = 8 << 20;
 
-struct AppliedState<'e> {
+struct StateAfterLog<'e> {
     machine: &'e StateMachine,
     store: &'e Store,
+    unapplied: Option<&'e Arc<UnappliedRows>>,
     time_ms: u64,
 }
 
-impl Leader for AppliedState<'_> {
+impl Leader for StateAfterLog<'_> {
     fn time_ms(&self) -> u64 {
         self.time_ms
+    }
+
+    fn unapplied(&self) -> Option<&Arc<UnappliedRows>> {
+        self.unapplied
     }
 
     fn is_writable(&self, table: TableId) -> bool {
@@ -55,27 +60,30 @@ impl Engine {
         self.waiting.iter().any(|proposal| proposal.body.call().is_some())
     }
 
-    pub(super) fn has_applied_log(&self) -> bool {
-        self.context.shared.applied() == self.member.last_index()
-    }
-
-    /// Takes the proposals of one entry from the queue, and runs the calls among them.
+    /// Takes the proposals of one entry from the queue, and runs the calls among them. Takes none if the first must wait.
     pub(super) fn run_calls(&mut self, time_ms: u64) -> Result<Vec<Proposal>, StoreError> {
-        debug_assert!(self.has_applied_log(), "calls read the state after the whole log");
+        let log = self.positions();
+        let mut numbers = self.in_flight.numbers(&self.machine, log).expect("calls follow tracked entries");
         let candidates = split_into_batches(&self.waiting).next().unwrap_or_default();
-        let is_next = self.machine.would_apply(candidates);
+        let is_next = Vec::from_iter(candidates.iter().map(|of| self.machine.would_apply(&mut numbers, of)));
         let runnable = candidates.iter().zip(&is_next).enumerate().filter(|(_, (_, is_next))| **is_next);
         let (positions, calls): (Vec<usize>, Vec<&[u8]>) =
             runnable.filter_map(|(position, (proposal, _))| Some((position, proposal.body.call()?))).unzip();
-        let Ran { effects, mut results } = self.run_on_applied_state(time_ms, &calls);
+        let Ran { effects, mut results, is_blocked, rows } = self.run_on_state_after_log(time_ms, &calls);
         let count = positions.get(results.len()).copied().unwrap_or(candidates.len());
+        if is_blocked {
+            self.in_flight.wait_for(log.last);
+        }
 
         let mut entry = Vec::with_capacity(count + 1);
         if !effects.ops.is_empty() || !effects.checks.is_empty() {
-            match self.admit_effects(&Body::Effects(effects)) {
+            let effects = Body::Effects(effects);
+            match self.admit_effects(&effects) {
                 Ok((proposal, reservation)) => {
                     entry.push(proposal);
-                    self.effects_memory = reservation;
+                    if let Body::Effects(effects) = &effects {
+                        self.in_flight.add_effects(log.last + 1, (&effects.ops, rows), reservation);
+                    }
                 }
                 Err(declined) => results.fill(Err(declined)),
             }
@@ -91,11 +99,12 @@ impl Engine {
         Ok(entry)
     }
 
-    /// Returns a result for at least the first call. A panic declines the calls, and does not close the replica.
-    fn run_on_applied_state(&self, time_ms: u64, calls: &[&[u8]]) -> Ran {
-        let state = AppliedState { machine: &self.machine, store: &self.context.shared.store, time_ms };
+    /// Returns a result for at least the first call, unless that is blocked. A panic declines the calls, and does not close the replica.
+    fn run_on_state_after_log(&self, time_ms: u64, calls: &[&[u8]]) -> Ran {
+        let (machine, store) = (&self.machine, &self.context.shared.store);
+        let state = StateAfterLog { machine, store, unapplied: self.in_flight.rows(), time_ms };
         let ran = catch_unwind(AssertUnwindSafe(|| self.context.links.run_calls(&state, calls)));
-        let ran = ran.ok().flatten().filter(|ran| !ran.results.is_empty());
+        let ran = ran.ok().flatten().filter(|ran| ran.is_blocked || !ran.results.is_empty());
         ran.unwrap_or_else(|| Ran { results: vec![Err(Declined::Unfit); calls.len()], ..Ran::default() })
     }
 
@@ -109,6 +118,6 @@ impl Engine {
         let body =
             EncodedBody::of(effects).ok().filter(|body| body.len() <= limit).ok_or(Declined::TooLarge)?;
         let proposer = Proposer { member: MemberId::NONE, start: 0 };
-        Ok((Proposal { proposer, number: 0, made_at: shared.applied(), body }, reservation))
+        Ok((Proposal { proposer, number: 0, made_at: self.member.last_index(), body }, reservation))
     }
 }

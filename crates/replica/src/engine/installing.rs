@@ -8,12 +8,15 @@ use std::sync::atomic::Ordering;
 
 use super::driver::Runner;
 use super::snapshots::Integrity;
-use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
+use super::{Engine, Input, SnapshotState};
 use crate::directory::UnpublishedSnapshot;
 use crate::error::GroupError;
 use crate::member::Work;
 use crate::members::MemberId;
 use crate::transfer::ReceivedSnapshot;
+
+/// Ticks between attempts to install a snapshot on a full disk.
+const FULL_DISC_TICKS: u64 = 4;
 
 /// A snapshot that the Raft library has accepted, but that is not published yet.
 pub(super) struct Installing {

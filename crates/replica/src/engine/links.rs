@@ -28,6 +28,12 @@ pub trait Links: Send + Sync + 'static {
         self.send(to, frame);
     }
 
+    /// Like [`send_urgent`](Self::send_urgent), for a frame of a read barrier. These are frequent, so the transport should
+    /// choose its cheapest way that does not delay them.
+    fn send_for_reader(&self, to: MemberId, frame: Vec<u8>) {
+        self.send_urgent(to, frame);
+    }
+
     /// The runtime that receives the group's frames, if it is not the one that starts the member.
     fn runtime(&self) -> Option<Handle> {
         None

@@ -1,7 +1,9 @@
 //! Sends proposals and read requests to the leader, and batches proposals into log entries.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::Engine;
-use super::driver::Runner;
+use super::in_flight::{InFlight, Positions};
 use super::leader_time::LeaderTime;
 use crate::entry::{Entry, encode, split_into_batches};
 use crate::error::GroupError;
@@ -40,7 +42,7 @@ impl Engine {
     }
 
     /// Batches the queued proposals into one entry, or several if they are large.
-    pub(super) fn propose(&mut self, runner: Runner) -> Result<(), GroupError> {
+    pub(super) fn propose(&mut self) -> Result<(), GroupError> {
         if !self.member.is_leader() {
             // This member is not the leader, so drop the queued proposals. Their proposers will resend them.
             self.waiting.clear();
@@ -48,19 +50,20 @@ impl Engine {
         }
         // A new leader first applies every entry that the proposers had applied. When a proposal is applied,
         // a quorum has therefore recorded the membership that its proposer saw.
-        let applied = self.context.shared.applied();
+        let log = self.positions();
+        self.in_flight.enter_term(self.member.term());
         if self.is_held() || self.waiting.is_empty() {
             return Ok(());
         }
         // Proposals that arrive during a sync share the next entry. In a RAM group, replication plays the
         // role of the sync.
-        let is_replicating = self.journal.is_in_ram() && self.member.last_index() > self.member.committed();
+        let is_replicating = self.journal.is_in_ram() && log.last > self.member.committed();
         let has_calls = self.has_calls();
         if self.journal.is_syncing()
-            || is_replicating
-            || has_calls && (runner == Runner::Task || !self.has_applied_log())
+            || is_replicating && !self.in_flight.has_room(log)
+            || has_calls && !self.in_flight.may_run_calls(log)
             || self.retention.is_congested(self.member.log())
-            || self.waiting.iter().any(|proposal| proposal.made_at > applied)
+            || self.waiting.iter().any(|proposal| proposal.made_at > log.applied)
         {
             return Ok(());
         }
@@ -74,6 +77,9 @@ impl Engine {
         let time_ms = self.context.shared.store.now_ms();
         if has_calls {
             let proposals = self.run_calls(time_ms)?;
+            if proposals.is_empty() {
+                return Ok(());
+            }
             self.append(&Entry { time_ms, proposals: &proposals });
         } else {
             let waiting = std::mem::take(&mut self.waiting);
@@ -83,7 +89,12 @@ impl Engine {
         Ok(())
     }
 
+    pub(super) fn positions(&self) -> Positions {
+        Positions { applied: self.context.shared.applied(), last: self.member.last_index() }
+    }
+
     fn append(&mut self, entry: &Entry<'_>) {
+        let before = self.positions();
         let is_appended = match encode(entry) {
             Ok(data) => self.member.propose(data),
             Err(cause) => {
@@ -92,8 +103,13 @@ impl Engine {
             }
         };
         if is_appended {
+            self.context.shared.statistics.entries_built.fetch_add(1, Relaxed);
             self.record_waiting(entry.proposals);
+            let now_ms = self.now_ms();
+            self.in_flight.add(&self.machine, before, entry.proposals, now_ms);
         } else {
+            // This also forgets the effects of the entry's calls.
+            self.in_flight = InFlight::default();
             self.accepted.clear();
         }
     }

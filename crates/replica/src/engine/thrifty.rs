@@ -93,29 +93,24 @@ impl Engine {
             }
         }
         self.flush(to);
-        if self.is_urgent(message) {
-            self.context.links.send_urgent(to, frame);
-        } else {
-            self.context.links.send(to, frame);
+        let links = &self.context.links;
+        match message.get_msg_type() {
+            MessageType::MsgAppend | MessageType::MsgAppendResponse => links.send(to, frame),
+            // The reply also commits its index on the follower, but only if the entry has arrived.
+            MessageType::MsgReadIndexResp
+                if message.index > self.member.min_match_index(|member| member == to) =>
+            {
+                links.send(to, frame);
+            }
+            MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => links.send_for_reader(to, frame),
+            // A heartbeat may overtake entries, because its commit index is capped at what the follower has acknowledged.
+            _ => links.send_urgent(to, frame),
         }
     }
 
     fn flush(&mut self, follower: MemberId) {
         for (to, earlier) in self.delayed.frames.extract_if(.., |(to, _)| *to == follower) {
             self.context.links.send(to, earlier);
-        }
-    }
-
-    /// Whether a message may overtake log entries. A heartbeat may, because its commit index is capped at
-    /// what the follower has acknowledged.
-    fn is_urgent(&self, message: &Message) -> bool {
-        match message.get_msg_type() {
-            MessageType::MsgAppend | MessageType::MsgAppendResponse => false,
-            // The reply also commits its index on the follower, but only if the entry has arrived.
-            MessageType::MsgReadIndexResp => {
-                message.index <= self.member.min_match_index(|member| member == MemberId(message.to))
-            }
-            _ => true,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Calls that take the next number of a counter. They write the result, so a stale read or a repeated effect shows.
 
-use mnemon_store::call::{Declined, Leader, Ran};
-use mnemon_store::{Commit, Expiry, Op, Replica as _, Store, StoreError, TableOp, When};
+use mnemon_store::call::{Declined, Leader, Ran, Unapplied};
+use mnemon_store::{Commit, Expiry, Op, Replica as _, Row, Store, StoreError, TableOp, When};
 use mnemon_testkit::Seed;
 use serde_bytes::Bytes;
 use tokio::sync::oneshot::Receiver as Awaited;
@@ -25,7 +25,9 @@ fn counter(store: &Store) -> u64 {
 
 pub(super) fn run(store: &Store, leader: &dyn Leader, calls: &[&[u8]]) -> Ran {
     assert!(leader.is_writable(TABLE));
-    let numbers = (counter(store) + 1..).take(calls.len().min(CALLS_PER_ENTRY));
+    let unapplied = leader.unapplied().and_then(|rows| rows.row(TABLE, KEY, leader.time_ms())).flatten();
+    let last = unapplied.map_or_else(|| counter(store), |row| number_in(row.body()));
+    let numbers = (last + 1..).take(calls.len().min(CALLS_PER_ENTRY));
     let replies = Vec::from_iter(numbers.map(|number| number.to_le_bytes().to_vec()));
     let put = |body: &Vec<u8>| {
         let (key, body) = (KEY.into(), body.clone().into());
@@ -33,7 +35,9 @@ pub(super) fn run(store: &Store, leader: &dyn Leader, calls: &[&[u8]]) -> Ran {
         TableOp { table: TABLE, op }
     };
     let effects = Commit { ops: replies.iter().map(put).collect(), ..Commit::default() };
-    Ran { effects, results: replies.into_iter().map(Ok).collect() }
+    let row = Unapplied::Row(replies.last().map(|body| Row::bytes(0, None, KEY, body)));
+    let rows = leader.unapplied().map(|_| vec![row; replies.len()]).unwrap_or_default();
+    Ran { effects, results: replies.into_iter().map(Ok).collect(), is_blocked: false, rows }
 }
 
 /// Each number is given out once, and only a call with an unknown outcome leaves a gap.

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::Waker;
 use std::time::Duration;
 
 use mnemon_control::FormatLevel;
@@ -12,7 +11,7 @@ use mnemon_disc::LogConfig;
 use mnemon_disc::log::{Committer, Preparer};
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::time::ManualMonotonicClock;
-use mnemon_platform::channel::{Receiver, channel};
+use mnemon_platform::channel::Receiver;
 use mnemon_store::call::{Leader, Ran};
 use mnemon_store::{GroupId, ManualClock, Replica, Store, StoreConfig};
 use parking_lot::Mutex;
@@ -226,8 +225,7 @@ impl Node {
         let setup = Setup { store, links: exit.clone(), watcher: None, clock: None, timing, in_ram: false };
         let config = LogConfig { segment_bytes: 16 << 10, ..LogConfig::default() };
         let log = (config, Box::new(ManualMonotonicClock::default()) as Box<_>);
-        let mut opening =
-            RaftReplica::open_with(directory, setup, channel(), Waker::noop().clone(), log).unwrap();
+        let mut opening = RaftReplica::open_with(directory, setup, log).unwrap();
         opening.engine.load().unwrap();
         opening.engine.replay().unwrap();
         let raft_replica = opening.member().clone();
@@ -236,7 +234,7 @@ impl Node {
         self.running = Some(Running {
             raft_replica,
             engine: opening.engine,
-            inbox: opening.inbox,
+            inbox: opening.inputs,
             committer: opened.committer,
             preparer: opened.preparer,
             jobs: Vec::new(),

@@ -1,8 +1,13 @@
 //! Numbers the proposals of each member, so that each is applied once, and in order.
 
+use std::collections::BTreeMap;
+
 use super::StateMachine;
 use crate::entry::{Proposal, ProposalHead, Proposer};
 use crate::members::MemberId;
+
+/// The start number and the number of each member's last proposal.
+pub(crate) type ProposalNumbers = BTreeMap<MemberId, (u64, u64)>;
 
 impl StateMachine {
     /// The number of the last applied proposal from the member's run with this start number, or 0.
@@ -22,14 +27,20 @@ impl StateMachine {
             && advance(self.applied.entry(member).or_default(), proposal.proposer, proposal.number)
     }
 
-    /// For each proposal, whether it would be applied if these were the next entry.
-    pub(crate) fn would_apply(&self, proposals: &[Proposal]) -> Vec<bool> {
-        let mut applied = self.applied.clone();
-        let is_next = |&Proposal { proposer, number, .. }: &Proposal| {
-            !self.is_forgotten(proposer.member)
-                && advance(applied.entry(proposer.member).or_default(), proposer, number)
-        };
-        proposals.iter().map(is_next).collect()
+    pub(crate) fn proposal_numbers(&self) -> ProposalNumbers {
+        self.applied.clone()
+    }
+
+    /// Like `is_next`, for a proposal that follows those in `numbers`.
+    pub(crate) fn would_apply(&self, numbers: &mut ProposalNumbers, proposal: &Proposal) -> bool {
+        let member = proposal.proposer.member;
+        !self.is_forgotten(member)
+            && advance(numbers.entry(member).or_default(), proposal.proposer, proposal.number)
+    }
+
+    /// Whether a proposal from this run of a member leaves the member's reservations and locks as they are.
+    pub(crate) fn is_established(&self, Proposer { member, start }: Proposer) -> bool {
+        !self.was_removed(member) && self.applied.get(&member).is_some_and(|last| last.0 >= start)
     }
 
     /// Whether it is unknown which proposals of a removed member have been applied.

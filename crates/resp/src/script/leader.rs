@@ -34,26 +34,37 @@ struct Entry<'l> {
     attempt: Attempt<'static>,
     receipts: Vec<Check<'static>>,
     bytes: usize,
+    /// Whether the last call was rolled back, and must wait for earlier entries.
+    is_blocked: bool,
 }
 
 impl Host {
     /// Runs calls for a group that this node leads.
     pub fn run_calls(self: &Arc<Self>, leader: &dyn Leader, calls: &[&[u8]]) -> Ran {
-        let (attempt, began) = (Attempt::on_leader(leader.time_ms()), since_boot());
-        let mut entry = Entry { host: self, leader, attempt, receipts: Vec::new(), bytes: 0 };
+        let (mut entry, began) = (Entry::new(self, leader), since_boot());
         let mut results = Vec::with_capacity(calls.len());
         for call in calls {
-            results.push(entry.add(call));
+            let result = entry.add(call);
+            if entry.is_blocked {
+                break;
+            }
+            results.push(result);
             if entry.bytes > ENTRY_BYTES || since_boot().saturating_sub(began) > ENTRY_TIME {
                 break;
             }
         }
+        let rows = leader.unapplied().map(|_| entry.attempt.final_rows()).unwrap_or_default();
         let effects = Commit { ops: entry.attempt.into_ops(), checks: entry.receipts, ..Commit::default() };
-        Ran { effects, results }
+        Ran { effects, results, is_blocked: entry.is_blocked, rows }
     }
 }
 
-impl Entry<'_> {
+impl<'l> Entry<'l> {
+    fn new(host: &'l Arc<Host>, leader: &'l dyn Leader) -> Self {
+        let attempt = Attempt::on_leader(leader);
+        Self { host, leader, attempt, receipts: Vec::new(), bytes: 0, is_blocked: false }
+    }
+
     fn add(&mut self, call: &[u8]) -> CallResult {
         let (base, command) = self.decode(call).ok_or(Declined::Unfit)?;
         let (args, version, table) = (command.as_args(), base.version, base.database.id());
@@ -85,7 +96,9 @@ impl Entry<'_> {
                 .new_keys(start, table)
                 .filter(|_| bytes <= BYTES_MAX)
                 .ok_or(Err(Declined::Unfit))?;
-            if keys.any(|key| self.leader.is_locked(table, key)) {
+            let is_unknown = |key| self.leader.unapplied().is_some_and(|rows| rows.is_unknown(table, key));
+            if let Some(key) = keys.find(|key| is_unknown(key) || self.leader.is_locked(table, key)) {
+                self.is_blocked = is_unknown(key);
                 return Err(Err(Declined::Locked));
             }
             let reply = encode(&summary, &answer, version).map_err(Err)?;
@@ -94,7 +107,7 @@ impl Entry<'_> {
             Ok(reply)
         });
         accepted.or_else(|result| {
-            self.attempt = std::mem::take(&mut self.attempt).without_call(start);
+            self.attempt = std::mem::take(&mut self.attempt).without_call(start, self.leader);
             result
         })
     }
@@ -135,6 +148,7 @@ fn encode(summary: &Summary, answer: &Answer, version: Version) -> CallResult {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_store::call::{Unapplied, UnappliedRows};
     use mnemon_store::receipts::RequestId;
     use mnemon_store::{ManualClock, TableId};
     use mnemon_table::Catalog;
@@ -150,11 +164,16 @@ mod tests {
     struct TestLeader {
         host: Arc<Host>,
         time_ms: u64,
+        unapplied: Arc<UnappliedRows>,
     }
 
     impl Leader for TestLeader {
         fn time_ms(&self) -> u64 {
             self.time_ms
+        }
+
+        fn unapplied(&self) -> Option<&Arc<UnappliedRows>> {
+            Some(&self.unapplied)
         }
 
         fn is_writable(&self, _: TableId) -> bool {
@@ -173,13 +192,16 @@ mod tests {
     impl TestLeader {
         fn new() -> Self {
             let catalog = Arc::new(Catalog::local(Box::new(ManualClock::at(NOW_MS))));
-            Self { host: Arc::new(Host::new(catalog, Settings::default())), time_ms: NOW_MS }
+            Self {
+                host: Arc::new(Host::new(catalog, Settings::default())),
+                time_ms: NOW_MS,
+                unapplied: Arc::default(),
+            }
         }
 
-        /// Runs scripts in one entry. Returns their replies, and the number of their writes.
-        fn run(&self, scripts: &[&str]) -> (Vec<Result<String, Declined>>, usize) {
-            let (host, attempt) = (&self.host, Attempt::on_leader(self.time_ms));
-            let mut entry = Entry { host, leader: self, attempt, receipts: Vec::new(), bytes: 0 };
+        /// Runs scripts in one entry, which stays unapplied. Returns their replies, and the number of their writes.
+        fn run(&mut self, scripts: &[&str]) -> (Vec<Result<String, Declined>>, usize) {
+            let (host, mut entry) = (&self.host, Entry::new(&self.host, self));
             let run = |script: &&str| {
                 let command = ArgsBuf::from_iter(["EVAL", script, "0"]);
                 let request = Request {
@@ -195,13 +217,32 @@ mod tests {
                 // A busy machine can make any script exceed its time.
                 let reply =
                     (0..3).map(|_| entry.add(&request)).find(|result| *result != Err(Declined::Unfit));
+                if std::mem::take(&mut entry.is_blocked) {
+                    return Ok("blocked".to_owned());
+                }
                 let reply = reply.ok_or(Declined::Unfit)??;
                 let answer =
                     wire::take_reply(&mut postcard::take_from_bytes::<Summary>(&reply).unwrap().1).unwrap();
                 Ok(String::from_utf8(answer.to_bytes(Version::Resp2)).unwrap().trim_end().to_owned())
             };
-            (scripts.iter().map(run).collect(), entry.attempt.ops().len())
+            let (replies, attempt) = (scripts.iter().map(run).collect(), entry.attempt);
+            for (write, row) in attempt.ops().iter().zip(attempt.final_rows()) {
+                Arc::make_mut(&mut self.unapplied).insert(1, write.table, write.op.key().unwrap(), row);
+            }
+            (replies, attempt.ops().len())
         }
+    }
+
+    #[test]
+    fn a_call_sees_unapplied_calls_and_waits_for_other_unapplied_writes() {
+        let (mut leader, reply) = (TestLeader::new(), |text: &str| Ok(text.to_owned()));
+        leader.run(&[INCREMENT, "redis.call('SET', 'deleted', 1) redis.call('DEL', 'deleted')"]);
+        let table = leader.host.catalog.database(0).id();
+        Arc::make_mut(&mut leader.unapplied).insert(1, table, b"other", Unapplied::Unknown);
+        let waits = "redis.call('INCR', 'n') return redis.call('GET', 'other')";
+        let (replies, writes) = leader.run(&["return redis.call('EXISTS', 'deleted')", INCREMENT, waits]);
+        assert_eq!((replies, writes), (vec![reply(":0"), reply(":2"), reply("blocked")], 1));
+        assert_eq!(leader.run(&[INCREMENT]).0, [reply("blocked")], "the rollback has dropped the row");
     }
 
     #[test]
@@ -235,6 +276,8 @@ mod tests {
         leader.host.run_for_operator(0, &["SET", "n", "5", "PX", "10"]).await;
         assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":6".to_owned())]);
         leader.time_ms += 20;
-        assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":1".to_owned())]);
+        assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":1".to_owned())], "an unapplied row");
+        leader.unapplied = Arc::default();
+        assert_eq!(leader.run(&[INCREMENT]).0, [Ok(":1".to_owned())], "a stored row");
     }
 }

@@ -122,9 +122,10 @@ pub(crate) fn run_in(
     workspace: &mut Workspace<'_>,
 ) -> Result<Value, ScriptError> {
     (workspace.is_script, workspace.may_write) = (true, *may_write && known.script.writes());
-    let words: SmallVec<&[u8], 8> = request.skip(3).iter().collect();
+    let words: SmallVec<&[u8], 32> = request.skip(3).iter().collect();
     let words = words.split_at((*keys).min(words.len()));
     let mut interpreter = scripts.interpreter()?;
+    workspace.host().stats.script_runs.fetch_add(1, Ordering::Relaxed);
     let signals = (within >= MAX_RUN_TIME).then(|| interpreter.signals().clone());
     if let Some(signals) = &signals {
         scripts.running.lock().push(signals.clone());

@@ -75,7 +75,7 @@ impl TestCluster {
     }
 
     fn frames(&self) -> u64 {
-        self.0.iter().map(|peers| peers.links().frames_sent()).sum()
+        self.0.iter().map(|peers| peers.links().writes()).sum()
     }
 
     /// Like `traffic`, but measures again while the result reaches `limit`. On a busy machine, nodes miss

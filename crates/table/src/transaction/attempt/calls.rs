@@ -1,6 +1,7 @@
 //! An attempt in which a leader runs several [calls](mnemon_store::call). It is never validated, so it reads at exactly
 //! the time of its entry.
 
+use mnemon_store::call::{Leader, Unapplied};
 use mnemon_store::{Op, TableId, TableOp};
 
 use super::Attempt;
@@ -14,10 +15,23 @@ pub struct CallStart {
 }
 
 impl Attempt<'_> {
-    /// Starts an attempt for the entry with this time.
+    /// Starts an attempt for the leader's next entry.
     #[must_use]
-    pub fn on_leader(time_ms: u64) -> Self {
-        Self { commands: Commands::at(Time::OfEntry(time_ms)), ..Self::default() }
+    pub fn on_leader(leader: &dyn Leader) -> Self {
+        let mut commands = Commands::at(Time::OfEntry(leader.time_ms()));
+        commands.unapplied = leader.unapplied().cloned();
+        Self { commands, ..Self::default() }
+    }
+
+    /// For each operation, its row after the last call.
+    #[must_use]
+    pub fn final_rows(&self) -> Vec<Unapplied> {
+        let row = |TableOp { table, op }: &TableOp<'_>| {
+            let row = self.overlay.written(self.overlay.get(*table, op.key()?)?)?;
+            Some(Unapplied::Row(row.cloned()))
+        };
+        // The overlay lacks the writes that precede a discarded call, unless a later call has used their keys.
+        self.ops.iter().map(|op| row(op).unwrap_or(Unapplied::Unknown)).collect()
     }
 
     /// Call this before each call.
@@ -49,8 +63,8 @@ impl Attempt<'_> {
 
     /// Discards the reads and writes of a call. The earlier writes are applied again if a later call uses their keys.
     #[must_use]
-    pub fn without_call(mut self, start: CallStart) -> Self {
+    pub fn without_call(mut self, start: CallStart, leader: &dyn Leader) -> Self {
         self.ops.truncate(start.ops);
-        Self { ops: self.ops, commands: Commands::at(self.commands.time), ..Self::default() }
+        Self { ops: self.ops, ..Self::on_leader(leader) }
     }
 }

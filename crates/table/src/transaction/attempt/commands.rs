@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use mnemon_store::call::UnappliedRows;
 use mnemon_store::op::SetStep;
 use mnemon_store::receipts::Receipt;
 use mnemon_store::{GroupSlot, Op, OpError, Outcome, Overlay, Row, TableId, TableOp};
@@ -27,6 +28,8 @@ pub(super) struct Commands {
     /// The number of operations that have been applied, or entered in `deferred`.
     taken: usize,
     pub(super) time: Time,
+    /// On a leader, the rows that replace the stored ones.
+    pub(super) unapplied: Option<Arc<UnappliedRows>>,
     /// Whether the commit must return the state before it.
     pub(super) needs_before: bool,
 }
@@ -208,7 +211,10 @@ impl<'a> Attempt<'a> {
             let row = match &mut self.groups {
                 Some(groups) => groups.take_row(id, key).ok_or(TableError::Conflict)?,
                 None if let Time::OfEntry(time_ms) = self.commands.time => {
-                    table.local()?.get_at_time(key, time_ms)?
+                    match self.commands.unapplied.as_ref().and_then(|rows| rows.row(id, key, time_ms)) {
+                        Some(row) => row,
+                        None => table.local()?.get_at_time(key, time_ms)?,
+                    }
                 }
                 None => self.replica.read_unchecked(table.local()?, key)?,
             };
