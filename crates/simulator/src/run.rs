@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::{membership, tables};
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::scripts::{
-    abandoned_leaves, absent_nodes, backup_pause, blocked_clients, costs, deletions, eviction,
+    abandoned_leaves, absent_nodes, backup_pause, blocked_clients, commit_costs, costs, deletions, eviction,
     forget_during_split, graceful_stops, guarantees, large_searches, locked_rows, lost_replies, lost_target,
     missed_tables, outdated_partitions, replaced_partitions, resumed_jobs, round_trips, scale, stalled_disk,
     stalled_requests, stalled_switch, turnover, two_copies, wrong_directories,
@@ -114,6 +114,10 @@ pub enum Mode {
     LargeSearches,
     /// The round trips and syncs of requests, if all messages have the same latency. Needs three nodes and no tables.
     RoundTrips,
+    /// The script runs, messages, writes and syncs per request of one client. Needs three nodes, no tables and no latency.
+    CommitCosts,
+    /// The requests per round trip of twelve clients, if all messages have the same latency. Needs three nodes and no tables.
+    EntriesInFlight,
     /// A stop of the node that decides transactions on a table of other nodes. Needs three nodes and no tables.
     StoppingPrimary,
     /// A stop of the only current copy of a RAM table. Needs five nodes and no tables.
@@ -151,7 +155,8 @@ pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
         Mode::Turnover => scenario.nodes + 1,
         _ => scenario.nodes + spares,
     };
-    let min_latency_ms = if matches!(mode, Mode::RoundTrips) { settings.max_latency_ms } else { 0 };
+    let min_latency_ms =
+        if matches!(mode, Mode::RoundTrips | Mode::EntriesInFlight) { settings.max_latency_ms } else { 0 };
     let mut sim = turmoil::Builder::new()
         .rng_seed(scenario.seed)
         .epoch(SystemTime::UNIX_EPOCH)
@@ -226,6 +231,8 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         }
         Mode::Costs => costs::check_messages(cluster).await,
         Mode::RoundTrips => round_trips::check(cluster).await,
+        Mode::CommitCosts => commit_costs::check_one_client(cluster).await,
+        Mode::EntriesInFlight => commit_costs::check_entries_in_flight(cluster).await,
         Mode::Eviction => eviction::check(cluster).await,
         Mode::LargeSearches => large_searches::check(cluster).await,
         Mode::LockedRows => locked_rows::check(cluster).await,

@@ -66,7 +66,7 @@ pub struct Settings {
     /// The number of slots for replica groups after which the cluster returns to the first free one.
     #[serde(default)]
     pub group_slots: Option<u32>,
-    /// Whether each node has two I/O threads, and therefore workers with their own connections.
+    /// Whether each node has two I/O threads, each with its own groups and connections, instead of one.
     #[serde(default)]
     pub has_workers: bool,
     /// Whether the cluster has the usual default placement, so that its databases start on all nodes. Otherwise they

@@ -4,6 +4,7 @@ pub(crate) mod abandoned_leaves;
 pub(crate) mod absent_nodes;
 pub(crate) mod backup_pause;
 pub(crate) mod blocked_clients;
+pub(crate) mod commit_costs;
 pub(crate) mod costs;
 pub(crate) mod deletions;
 pub(crate) mod eviction;

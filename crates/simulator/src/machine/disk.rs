@@ -50,6 +50,8 @@ pub(crate) struct State {
     pending_syncs: SyncWatch,
     /// The number of completed syncs.
     pub(crate) syncs: AtomicU64,
+    /// The number of writes to logs.
+    pub(crate) log_writes: AtomicU64,
 }
 
 impl State {
@@ -320,6 +322,7 @@ impl DiscFile for OpenFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.grow_to(offset + bytes.len() as u64)?;
+        self.state.log_writes.fetch_add(self.is_log.into(), Relaxed);
         self.file.write_at(offset, bytes)
     }
 

@@ -46,6 +46,8 @@ struct Kernel {
     /// The number of faults that make it refuse connections from other machines.
     refusals: Cell<u32>,
     sent_bytes: Cell<u64>,
+    /// The number of segments sent, by receiving machine and by the ports of the connection.
+    sent_segments: RefCell<BTreeMap<(usize, [u16; 2]), u64>>,
 }
 
 /// All machines' kernels, and the state of the links between them.
@@ -63,7 +65,7 @@ impl Network {
     pub(crate) fn new(sim: &mut turmoil::Sim<'_>, machines: usize) -> Rc<Self> {
         let kernel = |index| {
             let (dials, requests) = mpsc::unbounded_channel();
-            let (ports, sockets, resets, refusals, sent_bytes) = Default::default();
+            let (ports, sockets, resets, refusals, sent_bytes, sent_segments) = Default::default();
             (
                 Kernel {
                     address: sim.lookup(name(index)),
@@ -73,6 +75,7 @@ impl Network {
                     resets,
                     refusals,
                     sent_bytes,
+                    sent_segments,
                 },
                 requests,
             )
@@ -94,6 +97,15 @@ impl Network {
     /// The number of bytes that a machine has sent to other machines.
     pub(crate) fn sent_bytes(&self, machine: usize) -> u64 {
         self.kernels[machine].sent_bytes.get()
+    }
+
+    /// Takes the numbers of segments that two machines have sent to each other, for each connection and direction.
+    pub(crate) fn take_segments(&self, one: usize, other: usize) -> Vec<u64> {
+        let take = |from: usize, to| {
+            let mut sent = self.kernels[from].sent_segments.borrow_mut();
+            Vec::from_iter(sent.extract_if(.., |(receiver, _), _| *receiver == to).map(|(_, count)| count))
+        };
+        [take(one, other), take(other, one)].concat()
     }
 
     /// Blocks the direction from one machine to another.
@@ -238,11 +250,14 @@ impl Network {
     /// Copies bytes between a process's socket and the network until both directions are closed.
     async fn relay(&self, socket: DuplexStream, stream: TcpStream, here: usize, there: usize) {
         let (mut from_process, mut to_process) = tokio::io::split(socket);
+        let ports =
+            [stream.local_addr(), stream.peer_addr()].map(|address| address.map_or(0, |of| of.port()));
         let (mut from_peer, mut to_peer) = stream.into_split();
         let outgoing = async {
             let mut buffer = vec![0; SEGMENT_BYTES];
             while let Ok(count @ 1..) = from_process.read(&mut buffer).await {
                 self.kernels[here].sent_bytes.update(|bytes| bytes + count as u64);
+                *self.kernels[here].sent_segments.borrow_mut().entry((there, ports)).or_default() += 1;
                 self.throttle(here, there, count).await;
                 if to_peer.write_all(&buffer[..count]).await.is_err() {
                     break;

@@ -15,7 +15,7 @@ const RESTARTED: usize = 1;
 /// The node without a replica of `db1`.
 const REMOTE: usize = 2;
 
-async fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+pub(super) async fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     let metrics = http::metrics(cluster, node).await.expect("the node has metrics");
     let line = metrics.lines().find(|line| line.starts_with(name)).expect("the metric exists");
     line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("it is a count")

@@ -24,7 +24,7 @@ const REMOTE: usize = 2;
 /// How long a two-phase commit continues after its reply.
 const SETTLING: Duration = Duration::from_millis(100);
 /// How long the leaders need to reach their preferred nodes.
-const BALANCING: Duration = Duration::from_secs(30);
+pub(super) const BALANCING: Duration = Duration::from_secs(30);
 
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
     for command in [
@@ -61,7 +61,7 @@ async fn warm_round_trips(cluster: &Cluster, mut work: impl AsyncFnMut()) -> u64
 }
 
 /// The node that leads the first partition of a table.
-async fn leader_of(cluster: &Cluster, table: &str) -> usize {
+pub(super) async fn leader_of(cluster: &Cluster, table: &str) -> usize {
     let path = format!("/api/v1/cluster/tables/{table}");
     let ClusterTable { placement, .. } = http::get(cluster, OBSERVER, &path).await.expect(HEALTHY);
     let leader = placement[0].leader.as_deref();
@@ -123,8 +123,7 @@ async fn check_calls(cluster: &Rc<Cluster>) {
         }
     };
     let counted = round_trips(cluster, async { drop(join_all((0..CLIENTS).map(increment)).await) }).await;
-    // A follower's call also waits for the entry in flight.
-    assert!(counted <= 3 * ROUNDS as u64 + 2, "{ROUNDS} contended scripts took {counted} round trips");
+    assert!(counted <= 2 * ROUNDS as u64 + 2, "{ROUNDS} contended scripts took {counted} round trips");
     assert_eq!(count().await, Some((before + CLIENTS * ROUNDS).to_string()));
 }
 

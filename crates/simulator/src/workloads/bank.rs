@@ -4,6 +4,7 @@ mod listings;
 
 use std::sync::Arc;
 
+use mnemon_resp::protocol::Reply;
 use mnemon_table::query::Query;
 use mnemon_table::{Object, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Term, TermRef};
@@ -131,6 +132,20 @@ impl TableClient {
     }
 
     async fn bank_commands(&mut self, bank: Bank, transfer: Postings) -> Result<(), Failure> {
+        if transfer.is_empty() && bank.has_one_table() && self.tables_of(bank)[0].database().is_some() {
+            let (start, keys) = (timeline::now(), Vec::from_iter((0..ACCOUNTS).map(|at| bank.key(at))));
+            let Reply::Array(values) = self.client.call(&format!("MGET {}", keys.join(" "))).await? else {
+                panic!("MGET returns an array")
+            };
+            timeline::reach("audit by MGET".to_owned());
+            self.record_audit(
+                bank,
+                "MGET",
+                start,
+                std::array::from_fn(|at| balance_in(&values[at]).unwrap_or(0)),
+            );
+            return Ok(());
+        }
         if transfer.is_empty() {
             let (start, balances) = (timeline::now(), self.read_balances(bank).await?);
             self.record_audit(bank, "MULTI", start, balances);

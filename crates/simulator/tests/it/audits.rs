@@ -52,6 +52,24 @@ fn a_script_that_lists_keys_of_two_replicas_sees_whole_transfers() {
     (1..=6).for_each(|seed| assert_run_reaches("audit by Script", &Scenario { seed, ..scenario.clone() }));
 }
 
+/// On three nodes, one group is remote. On five, several are.
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn mget_across_groups_sees_whole_transfers() {
+    let placement = Placement {
+        copies: Copies::Count(2),
+        storage: Storage::Ram,
+        partitions: Some(10),
+        is_eventual: false,
+    };
+    let mut scenario =
+        busy(Workload::Bank, vec![TableSpec { name: "db1".to_owned(), placement }], NodeOperation::Backup);
+    scenario.settings.think_ms = 1;
+    [3, 5]
+        .into_iter()
+        .for_each(|nodes| assert_run_reaches("audit by MGET", &Scenario { nodes, ..scenario.clone() }));
+}
+
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
 fn a_join_sees_whole_transfers() {

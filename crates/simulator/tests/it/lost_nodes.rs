@@ -108,6 +108,24 @@ fn requests_take_no_more_round_trips_and_syncs_than_they_need() {
 }
 
 #[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn one_client_needs_no_more_script_runs_messages_writes_and_syncs_than_a_quorum() {
+    let mut scenario = Scenario { tables: Vec::new(), ..cluster(3) };
+    (scenario.settings.tick_ms, scenario.settings.max_latency_ms) = (1, 0);
+    assert_passes(&scenario, Mode::CommitCosts);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
+fn twelve_clients_make_seven_commits_per_round_trip_on_slow_networks() {
+    for latency_ms in [1, 25] {
+        let mut scenario = Scenario { tables: Vec::new(), ..cluster(3) };
+        (scenario.settings.tick_ms, scenario.settings.max_latency_ms) = (1, latency_ms);
+        assert_passes(&scenario, Mode::EntriesInFlight);
+    }
+}
+
+#[test]
 fn locked_rows_raise_an_alarm_and_delay_no_others() {
     assert_passes(&cluster(3), Mode::LockedRows);
 }
