@@ -125,9 +125,15 @@ impl Client {
     /// # Errors
     /// Fails if the server times out or disconnects.
     pub(crate) fn ask(&mut self, words: &[&str], lines: usize) -> Result<Vec<String>, Error> {
+        self.ask_all(&[words], lines)
+    }
+
+    /// Like `ask`, for a pipeline.
+    pub(crate) fn ask_all(&mut self, commands: &[&[&str]], lines: usize) -> Result<Vec<String>, Error> {
         let mut request = Vec::new();
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        push_command(&mut request, &words);
+        for words in commands {
+            push_command(&mut request, &Vec::from_iter(words.iter().map(|word| word.as_bytes())));
+        }
         self.send(&request)?;
         let mut answer = Vec::new();
         while answer.len() < lines {

@@ -44,7 +44,7 @@ pub(crate) struct Options {
 /// The available benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Bench {
-    /// Job queues, a rate limiter and a page cache on one node and on three, compared with Valkey
+    /// Job queues, a rate limiter, plain writes and a page cache on one node and on three, compared with Valkey
     Programs,
     /// Requests per second and CPU time per request, compared with Redis
     Resp,

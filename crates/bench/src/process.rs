@@ -1,4 +1,4 @@
-//! The CPU time and resident memory of a running process, from Linux's `/proc`.
+//! The CPU time, sleeps and resident memory of a running process, from Linux's `/proc`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,6 +25,26 @@ pub(crate) fn cpu_us(pid: u32) -> Result<u64, Error> {
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64, Error> {
     let (path, text) = read(pid, "status")?;
     parse_resident_bytes(&text).ok_or(Error::Proc { what: "resident memory", path })
+}
+
+/// How often the current threads of process `pid` have slept.
+///
+/// # Errors
+/// Fails if the process has exited or the system has no `/proc`.
+pub(crate) fn sleeps(pid: u32) -> Result<u64, Error> {
+    let path = Path::new("/proc").join(pid.to_string()).join("task");
+    let threads = fs::read_dir(&path).map_err(|source| Error::File { what: "cannot read", path, source })?;
+    let sleeps = |thread: fs::DirEntry| {
+        // The thread may have exited.
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?
+            .trim()
+            .parse::<u64>()
+            .ok()
+    };
+    Ok(threads.flatten().filter_map(sleeps).sum())
 }
 
 fn read(pid: u32, file: &str) -> Result<(PathBuf, String), Error> {

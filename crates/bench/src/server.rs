@@ -107,6 +107,10 @@ impl Server {
         process::cpu_us(self.child.0.id())
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.0.id()
+    }
+
     /// Its resident memory, in bytes.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ pub(super) struct Nodes<'l> {
     launch: &'l Launch,
     founder: String,
     pub(super) servers: Vec<Server>,
-    http_ports: Vec<u16>,
+    pub(super) http_ports: Vec<u16>,
 }
 
 impl<'l> Nodes<'l> {

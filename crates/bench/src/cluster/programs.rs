@@ -1,8 +1,10 @@
-//! Real programs on one node and on three, compared with Valkey: job queues, a rate limiter and a page cache.
+//! Real programs on one node and on three, compared with Valkey: job queues, a rate limiter, plain writes and
+//! a page cache.
 //!
 //! Each program keeps one job in progress per consumer, and spreads its consumers over the nodes.
 
 mod clients;
+mod counts;
 mod queues;
 
 use std::io::Write;
@@ -18,7 +20,7 @@ use crate::options::Options;
 use crate::peer::Presence;
 use crate::peer::redis::Redis;
 use crate::report::{Record, Report};
-use crate::server::{Launch, Server};
+use crate::server::{Launch, Server, free_port};
 use crate::statistics::{median, ratios};
 use queues::Library;
 
@@ -48,14 +50,16 @@ enum Program {
     /// A job queue, with the name of its queue.
     Queue(Library, &'static str),
     RateLimiter,
+    Set,
     PageCache,
 }
 
-const PROGRAMS: [(&str, Program); 5] = [
+const PROGRAMS: [(&str, Program); 6] = [
     ("bullmq", Program::Queue(Library::BullMq, "jobs")),
     ("bullmq {tag}", Program::Queue(Library::BullMq, "{jobs}")),
     ("celery", Program::Queue(Library::Celery, "celery")),
     ("rate limiter", Program::RateLimiter),
+    ("set", Program::Set),
     ("page cache", Program::PageCache),
 ];
 
@@ -65,12 +69,15 @@ struct Load<'p> {
     ports: &'p [u16],
     consumers: usize,
     phase: Duration,
+    /// Whether `WAIT 1` follows each write.
+    waits_for_replica: bool,
 }
 
 /// The servers of one product, and the ports at which they take clients.
 struct System {
     servers: Vec<Server>,
     ports: Vec<u16>,
+    http_ports: Vec<u16>,
 }
 
 /// One value per run.
@@ -81,18 +88,70 @@ struct Figures {
     cpu_us_per_job: Vec<f64>,
 }
 
+impl Program {
+    /// Returns the latency of each job in µs.
+    fn run(self, load: Load<'_>) -> Result<Vec<u64>, Error> {
+        match self {
+            Self::Queue(library, queue) => library.run(queue, load),
+            Self::RateLimiter => clients::limit_rate(load),
+            Self::Set => clients::set_keys(load),
+            Self::PageCache => clients::read_pages(load),
+        }
+    }
+}
+
+/// The measurements of one program with one number of consumers.
+#[derive(Default)]
+struct Comparison {
+    own: Figures,
+    peer: Figures,
+    /// Valkey with `WAIT 1` after each write, which is the nearest to Mnemon's guarantee.
+    waiting_peer: Figures,
+    counts: counts::Counts,
+}
+
+impl Comparison {
+    fn measure(
+        options: &Options,
+        (ours, theirs): (&System, Option<&System>),
+        program: Program,
+        consumers: usize,
+    ) -> Result<Self, Error> {
+        let (mut all, phase) = (Self::default(), options.phase());
+        for _ in 0..options.runs {
+            ours.measure(program, ours.prepare(program, consumers, phase)?, &mut all.own)?;
+            let Some(theirs) = theirs else { continue };
+            let load = theirs.prepare(program, consumers, phase)?;
+            theirs.measure(program, load, &mut all.peer)?;
+            if theirs.servers.len() > 1 && matches!(program, Program::RateLimiter | Program::Set) {
+                theirs.measure(program, Load { waits_for_replica: true, ..load }, &mut all.waiting_peer)?;
+            }
+        }
+        // Tracing slows the servers down, so the counts have their own run.
+        if consumers == CONSUMERS[0] {
+            let load = ours.prepare(program, consumers, phase)?;
+            all.counts = counts::per_job(&ours.servers, &ours.http_ports, || Ok(program.run(load)?.len()))?;
+        }
+        Ok(all)
+    }
+}
+
 impl System {
     fn mnemon(launch: &Launch, placement: Placement) -> Result<Self, Error> {
-        let servers = match placement.place {
-            None => vec![Server::start(launch)?],
+        let (servers, http_ports) = match placement.place {
+            None => {
+                let (port, mut launch) = (free_port()?, launch.clone());
+                launch.arguments.extend(["--http".to_owned(), format!("127.0.0.1:{port}")]);
+                (vec![Server::start(&launch)?], vec![port])
+            }
             Some(place) => {
-                let servers = Nodes::start(launch, 3, || Ok(Vec::new()))?.servers;
+                let Nodes { servers, http_ports, .. } = Nodes::start(launch, 3, || Ok(Vec::new()))?;
                 let words = Vec::from_iter(["T.PLACE", "db0"].into_iter().chain(place.split(' ')));
                 wait_for_reply(servers[0].port(), &words, "+OK")?;
-                servers
+                (servers, http_ports)
             }
         };
-        Ok(Self { ports: servers.iter().map(Server::port).collect(), servers })
+        Ok(Self { ports: servers.iter().map(Server::port).collect(), servers, http_ports })
     }
 
     fn peer(launch: &Launch, placement: Placement) -> Result<Self, Error> {
@@ -100,30 +159,25 @@ impl System {
             None => vec![Server::start(launch)?],
             Some(_) => Trio::redis_with(launch, placement.is_synced)?.into_servers(),
         };
-        Ok(Self { ports: vec![servers[0].port()], servers })
+        Ok(Self { ports: vec![servers[0].port()], servers, http_ports: Vec::new() })
     }
 
     fn cpu_us(&self) -> Result<u64, Error> {
         self.servers.iter().map(Server::cpu_us).sum()
     }
 
-    fn run(
-        &self,
-        program: Program,
-        consumers: usize,
-        phase: Duration,
-        into: &mut Figures,
-    ) -> Result<(), Error> {
+    /// Prepares the data of a program, and returns its load.
+    fn prepare(&self, program: Program, consumers: usize, phase: Duration) -> Result<Load<'_>, Error> {
         wait_for_reply(self.ports[0], &["FLUSHDB"], "+OK")?;
         if matches!(program, Program::PageCache) {
             Client::connect(self.ports[0])?.fill(0..clients::CACHED_KEYS)?;
         }
-        let (load, before) = (Load { ports: &self.ports, consumers, phase }, self.cpu_us()?);
-        let latencies_us = match program {
-            Program::Queue(library, queue) => library.run(queue, load)?,
-            Program::RateLimiter => clients::limit_rate(load)?,
-            Program::PageCache => clients::read_pages(load)?,
-        };
+        Ok(Load { ports: &self.ports, consumers, phase, waits_for_replica: false })
+    }
+
+    fn measure(&self, program: Program, load: Load<'_>, into: &mut Figures) -> Result<(), Error> {
+        let (phase, before) = (load.phase, self.cpu_us()?);
+        let latencies_us = program.run(load)?;
         let (jobs, mut histogram) =
             (latencies_us.len() as f64, Histogram::<u64>::new(3).expect("3 digits are allowed"));
         latencies_us.into_iter().for_each(|latency| histogram += latency);
@@ -147,7 +201,7 @@ pub(crate) fn run(
     if let Presence::Absent(reason) = valkey {
         report.absent(BENCH, "valkey", reason)?;
     }
-    let mut cases = Vec::new();
+    let (mut cases, mut all_counts) = (Vec::new(), Vec::new());
     for (name, program) in PROGRAMS.into_iter().filter(|(name, _)| options.wants_program(name)) {
         match program {
             Program::Queue(library, _) if let Some(reason) = library.absence() => {
@@ -160,38 +214,40 @@ pub(crate) fn run(
         let ours = System::mnemon(mnemon, placement)?;
         let theirs = valkey.present().map(|peer| System::peer(&peer.launch, placement)).transpose()?;
         for (name, program, consumers, on_one_node) in &mut cases {
-            let (mut own, mut peer) = (Figures::default(), Figures::default());
-            let measured = (0..options.runs).try_for_each(|_| {
-                ours.run(*program, *consumers, options.phase(), &mut own)?;
-                theirs
-                    .iter()
-                    .try_for_each(|theirs| theirs.run(*program, *consumers, options.phase(), &mut peer))
-            });
-            if let Err(error) = measured {
-                report.failed(BENCH, &format!("{name}, {}", placement.name), &error)?;
-                continue;
-            }
+            let Comparison { own, peer, waiting_peer, counts } =
+                match Comparison::measure(options, (&ours, theirs.as_ref()), *program, *consumers) {
+                    Ok(measured) => measured,
+                    Err(error) => {
+                        report.failed(BENCH, &format!("{name}, {}", placement.name), &error)?;
+                        continue;
+                    }
+                };
             let cpu_us = median(&own.cpu_us_per_job);
             *on_one_node = if placement.place.is_none() { cpu_us } else { *on_one_node };
-            report.add(
+            let record = || {
                 Record::new(BENCH)
                     .with("placement", placement.name)
                     .with("program", *name)
                     .with("consumers", *consumers)
-                    .figure("jobs", median(&own.jobs_per_second))
-                    .figure("p99_ms", median(&own.p99_ms))
-                    .figure("cpu_us", cpu_us)
-                    .figure(
-                        "one_node_cpu_ratio",
-                        on_one_node.zip(cpu_us).map(|(one, own): (f64, f64)| one / own),
-                    )
-                    .figure("valkey_jobs", median(&peer.jobs_per_second))
-                    .figure("valkey_p99_ms", median(&peer.p99_ms))
-                    .figure("valkey_cpu_us", median(&peer.cpu_us_per_job))
-                    .figure("ratio", median(&ratios(&own.jobs_per_second, &peer.jobs_per_second)))
-                    .figure("cpu_ratio", median(&ratios(&peer.cpu_us_per_job, &own.cpu_us_per_job))),
-            )?;
+            };
+            if !counts.is_empty() {
+                all_counts.push(
+                    counts.into_iter().fold(record(), |record, (name, count)| record.figure(name, count)),
+                );
+            }
+            let record = record()
+                .figure("jobs", median(&own.jobs_per_second))
+                .figure("p99_ms", median(&own.p99_ms))
+                .figure("cpu_us", cpu_us)
+                .figure("one_node_cpu_ratio", on_one_node.zip(cpu_us).map(|(one, own): (f64, f64)| one / own))
+                .figure("valkey_jobs", median(&peer.jobs_per_second))
+                .figure("valkey_p99_ms", median(&peer.p99_ms))
+                .figure("valkey_cpu_us", median(&peer.cpu_us_per_job))
+                .figure("ratio", median(&ratios(&own.jobs_per_second, &peer.jobs_per_second)))
+                .figure("cpu_ratio", median(&ratios(&peer.cpu_us_per_job, &own.cpu_us_per_job)))
+                .figure("wait_ratio", median(&ratios(&own.jobs_per_second, &waiting_peer.jobs_per_second)));
+            report.add(record)?;
         }
     }
-    Ok(())
+    all_counts.into_iter().try_for_each(|record| report.add(record))
 }

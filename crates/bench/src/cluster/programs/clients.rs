@@ -1,4 +1,4 @@
-//! The programs that are a single command: a rate limiter's script, and the `MGET` of a page cache.
+//! The programs that are a single command: a rate limiter's script, a `SET`, and the `MGET` of a page cache.
 
 use super::Load;
 use crate::client::Client;
@@ -19,12 +19,31 @@ pub(super) fn limit_rate(load: Load<'_>) -> Result<Vec<u64>, Error> {
     for port in load.ports {
         digest = Client::connect(*port)?.ask_bulk(&["SCRIPT", "LOAD", LIMITER])?;
     }
-    repeat(load, |client, _| client.ask(&["EVALSHA", digest.trim_end(), "1", "limit", "1000"], 1))
+    repeat(load, |client, _| write(client, load, &["EVALSHA", digest.trim_end(), "1", "limit", "1000"]))
+}
+
+/// Writes the keys of the page cache in turn.
+pub(super) fn set_keys(load: Load<'_>) -> Result<Vec<u64>, Error> {
+    let keys = cached_keys();
+    repeat(load, |client, turn| write(client, load, &["SET", &keys[turn % keys.len()], "value"]))
+}
+
+/// Runs a command whose reply is one line.
+fn write(client: &mut Client, load: Load<'_>, words: &[&str]) -> Result<Vec<String>, Error> {
+    if load.waits_for_replica {
+        client.ask_all(&[words, &["WAIT", "1", "0"]], 2)
+    } else {
+        client.ask(words, 1)
+    }
+}
+
+fn cached_keys() -> Vec<String> {
+    (0..CACHED_KEYS).map(|key| format!("key:{key:012}")).collect()
 }
 
 /// Reads pages of consecutive keys, which are in different hash slots.
 pub(super) fn read_pages(load: Load<'_>) -> Result<Vec<u64>, Error> {
-    let keys = Vec::from_iter((0..CACHED_KEYS).map(|key| format!("key:{key:012}")));
+    let keys = cached_keys();
     let pages = Vec::from_iter(keys.chunks(KEYS_PER_PAGE as usize));
     repeat(load, |client, turn| {
         let words =
@@ -36,7 +55,7 @@ pub(super) fn read_pages(load: Load<'_>) -> Result<Vec<u64>, Error> {
 
 /// Lets each consumer repeat a request, and returns the latencies in µs. An error reply fails the measurement.
 fn repeat(
-    Load { ports, consumers, phase }: Load<'_>,
+    Load { ports, consumers, phase, .. }: Load<'_>,
     request: impl Fn(&mut Client, usize) -> Result<Vec<String>, Error> + Sync,
 ) -> Result<Vec<u64>, Error> {
     let began = clock::now();
