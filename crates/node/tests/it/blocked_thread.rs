@@ -1,21 +1,32 @@
 //! A leader whose I/O thread is blocked, while its other threads run.
 
-use std::io::Write;
-use std::sync::{Arc, Barrier};
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 
 use mnemon_channels::Kind;
+use mnemon_node::Node;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::killing_cluster::{expect, start};
 
-/// Blocks the thread that wakes it, between two meetings with the test.
-struct Blocker(Barrier);
+/// Reports the runtime on which it is woken.
+struct RuntimeFinder(UnboundedSender<Handle>);
 
-impl Wake for Blocker {
+impl Wake for RuntimeFinder {
     fn wake(self: Arc<Self>) {
-        self.0.wait();
-        self.0.wait();
+        drop(self.0.send(Handle::current()));
     }
+}
+
+/// The runtime of a node's only I/O thread, which delivers the messages of its clients.
+async fn io_runtime(node: &Node) -> Handle {
+    let (mut subscriber, (found, mut runtime)) =
+        (node.channels().subscribe(Kind::Channel, b"c").await, unbounded_channel());
+    let (mut message, waker) = (Box::pin(subscriber.recv()), Waker::from(Arc::new(RuntimeFinder(found))));
+    assert!(message.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    expect(node, 0, "PUBLISH c hello", ":1").await;
+    runtime.recv().await.expect("the subscriber was woken")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -28,17 +39,14 @@ async fn another_node_leads_while_the_io_thread_of_the_leader_is_blocked() {
         expect(&first, database, "SET k v", "+OK").await;
         expect(&first, database, "WAIT 2 100", ":2").await;
     }
-    let (mut subscriber, blocker) =
-        (first.channels().subscribe(Kind::Channel, b"block").await, Arc::new(Blocker(Barrier::new(2))));
-    let (mut message, waker) = (Box::pin(subscriber.recv()), Waker::from(blocker.clone()));
-    assert!(message.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-    let mut publisher = crate::connect(first.resp_addr().expect("RESP"));
-    publisher.write_all(b"PUBLISH block now\r\n").expect("it reads");
-    blocker.0.wait();
+    let ((release, released), (blocks, is_blocked)) =
+        (mpsc::channel::<()>(), tokio::sync::oneshot::channel());
+    io_runtime(&first).await.spawn(async move { blocks.send(()).map(|()| released.recv()) });
+    is_blocked.await.expect("the task runs");
     for database in [0, 1] {
         expect(&others[0], database, "SET later v", "+OK").await;
     }
-    blocker.0.wait();
+    drop(release);
     for database in [0, 1] {
         expect(&first, database, "EXISTS k later", ":2").await;
     }
