@@ -154,7 +154,8 @@ impl Server {
         }
     }
 
-    /// Listens, to serve clients on `threads` instead of `config.threads` new ones. Clients wait until the server's [`child`](Self::child) is started.
+    /// Listens, to serve clients on `threads` instead of `config.threads` new ones. Clients wait until the server's
+    /// [`child`](Self::child) is started.
     ///
     /// # Errors
     /// Returns `Bind` if an address cannot be bound, and `Tls` if the certificate or key is unusable.

@@ -99,7 +99,8 @@ impl Engine {
         Ok(entry)
     }
 
-    /// Returns a result for at least the first call, unless that is blocked. A panic declines the calls, and does not close the replica.
+    /// Returns a result for at least the first call, unless that is blocked. A panic declines the calls, and does
+    /// not close the replica.
     fn run_on_state_after_log(&self, time_ms: u64, calls: &[&[u8]]) -> Ran {
         let (machine, store) = (&self.machine, &self.context.shared.store);
         let state = StateAfterLog { machine, store, unapplied: self.in_flight.rows(), time_ms };
