@@ -44,6 +44,9 @@ pub(crate) fn row(table: &Table, replica: &mnemon_table::Table, key: &str) -> Op
 /// The keys of the inserted rows that a replica on a running member has. They must survive when another node exits.
 pub(crate) fn rows_in_memory(cluster: &Cluster, table: &Table) -> BTreeSet<String> {
     let (catalogs, calls, mut held) = (catalogs(cluster), cluster.history.calls(), BTreeSet::new());
+    if table.may_become_single_copy(cluster.members().len()) {
+        return held;
+    }
     let inserts =
         Vec::from_iter(calls.iter().filter(|call| call.table == table.name && call.action == Action::Insert));
     for (node, catalog) in &catalogs {

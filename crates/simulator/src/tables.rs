@@ -182,6 +182,12 @@ impl Table {
         in_ram.filter_map(remaining).min()
     }
 
+    /// Whether a change to a single copy in RAM may have been committed, although the nodes still have the old rows.
+    pub(crate) fn may_become_single_copy(&self, members: usize) -> bool {
+        let placements = self.placements.borrow();
+        placements.iter().skip(1).any(|of| of.storage == Storage::Ram && of.replicas(members) == 1)
+    }
+
     /// The moment after which writes to a RAM table may be lost when a process ends, if any. See `docs/reference/guarantees.md`.
     /// `members` excludes the nodes in `leaving`, which may still run after their removal.
     pub(crate) fn exposed_since(
