@@ -359,7 +359,7 @@ impl Member {
     }
 
     /// Builds an unrequested ReadIndex reply, which advances the commit index of a follower that has the entry. The
-    /// follower does not respond. Returns `None` until the leader has committed an entry of its own term.
+    /// follower sends no reply. Returns `None` until the leader has committed an entry in the current term.
     pub(crate) fn commit_notice(&self, to: MemberId) -> Option<Message> {
         let raft = &self.node.raft;
         let mut notice = Message::default();

@@ -30,7 +30,7 @@ pub enum Declined {
 /// The reply to a call.
 pub type CallResult = Result<Vec<u8>, Declined>;
 
-/// What an entry that is not applied yet does to a row.
+/// The effect of an unapplied entry on a row.
 #[derive(Clone, Debug)]
 pub enum Unapplied {
     /// A call has written or deleted the row.
