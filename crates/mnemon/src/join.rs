@@ -40,7 +40,7 @@ pub use tuples::{At, Columns, Holds};
 use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
-use mnemon_table::join::{AttributeRef, Cursor, Input, Join as Definition, Row, SortKey, Typing};
+use mnemon_table::join::{AttributeRef, Cursor, Input, Join as Definition, Page, Row, SortKey, Typing};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -166,9 +166,12 @@ impl<T, O> Join<T, O> {
     pub fn stream(&self) -> impl Stream<Item = Result<O, Error>> + Unpin {
         let next = move |cursor: Result<Cursor, Error>| async move {
             let (mut cursor, mut rows) = (cursor?, Vec::new());
-            let has_page = self.read_page(&mut cursor, &mut rows).await?;
+            let page = spans::slow("join", None, cursor.next_page()).await;
+            self.check_types()?;
+            let Some(page) = page? else { return Ok(None) };
+            self.decode_page(&page, &mut rows)?;
             let rows = stream::iter(rows.into_iter().map(Ok::<O, Error>));
-            Ok::<_, Error>(has_page.then_some((rows, Ok::<Cursor, Error>(cursor))))
+            Ok::<_, Error>(Some((rows, Ok::<Cursor, Error>(cursor))))
         };
         Box::pin(stream::try_unfold(self.open(None), next).try_flatten())
     }
@@ -178,22 +181,21 @@ impl<T, O> Join<T, O> {
     }
 
     async fn collect(&self, transaction: Option<&Transaction>) -> Result<Vec<O>, Error> {
-        let (mut cursor, mut rows) = (self.open(transaction)?, Vec::new());
-        while self.read_page(&mut cursor, &mut rows).await? {}
-        Ok(rows)
+        let rows = self.open(transaction)?.collect(|rows, page| self.decode_page(page, rows));
+        let rows = spans::slow("join", None, rows).await;
+        self.check_types().and(rows)
     }
 
-    /// Appends the next page to `rows`. Returns `false` at the end.
-    async fn read_page(&self, cursor: &mut Cursor, rows: &mut Vec<O>) -> Result<bool, Error> {
-        let page = spans::slow("join", None, cursor.next_page()).await;
-        for (input, guard) in self.definition.iter().flat_map(|join| &join.inputs).zip(&self.guards) {
-            guard.check(&input.table)?;
-        }
-        let Some(page) = page? else { return Ok(false) };
+    fn check_types(&self) -> Result<(), Error> {
+        let inputs = self.definition.iter().flat_map(|join| &join.inputs);
+        inputs.zip(&self.guards).try_for_each(|(input, guard)| guard.check(&input.table))
+    }
+
+    fn decode_page(&self, page: &Page, rows: &mut Vec<O>) -> Result<(), Error> {
         for row in page.rows() {
             rows.push((self.decode)(&self.tables, row)?);
         }
-        Ok(true)
+        Ok(())
     }
 
     fn sort<I>(self, column: impl Column<T, I>, is_descending: bool) -> Self {

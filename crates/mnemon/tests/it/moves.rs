@@ -7,7 +7,7 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use mnemon::backup::BackupError;
 use mnemon::backup::text::{TextFormat, import};
-use mnemon::{Durability, Error, Event, Kind, Node, Placement, Storage, Table};
+use mnemon::{Durability, Error, Event, Field, Kind, Node, Placement, Storage, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{cluster, stop};
@@ -149,6 +149,7 @@ async fn no_operation_fails_with_transforming_because_its_table_moves() {
         |_, table| table.select(&table.query(r#"{"from":2}"#)?).await;
         |_, table| table.find().count().await;
         |_, table| table.find().stream().try_collect::<Vec<_>>().await;
+        |_, table| table.join(table, Field::<_, u32>::at(0), Field::<_, u32>::at(0)).all().await;
         |_, table| table.fold(0, |sum, payment| sum + payment.to).await;
         |_, table| table.untyped().records_after(None, 10).await;
         |node, table| node.transaction(async |tx| tx.fold(table, 0, |sum, payment| sum + payment.to).await).await;
@@ -172,7 +173,8 @@ async fn no_operation_fails_with_transforming_because_its_table_moves() {
                 let is_whole = table.untyped().schema().partitions().is_none();
                 match operation(node, table).await {
                     // A scan that has begun cannot follow rows to another node, and a `dirty_` read needs a replica.
-                    Ok(()) | Err(Error::SnapshotExpired(_)) => {}
+                    Ok(()) => {}
+                    Err(Error::SnapshotExpired(_)) if !text.contains("join") => {}
                     Err(Error::NoCopy { .. } | Error::Unsupported { .. }) if text.contains("dirty_") => {}
                     // If a whole group moves, a starved replica may be removed before it has applied its own write.
                     Err(Error::OutcomeUnknown(_)) if is_whole => {}

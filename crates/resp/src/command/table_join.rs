@@ -7,7 +7,7 @@ pub(crate) use statement::joined_tables;
 
 use std::time::Duration;
 
-use mnemon_table::join::{Method, Row, Step};
+use mnemon_table::join::{Method, Page, Row, Step};
 use mnemon_table::{Catalog, TableError};
 use mnemon_term::json;
 
@@ -64,16 +64,17 @@ async fn answer(statement: &Statement) -> Answer {
 
 /// Builds the whole reply, because a RESP array starts with its length.
 async fn encode(statement: &Statement) -> Result<Vec<u8>, TableError> {
-    let mut cursor = statement.join.open(None)?;
-    let (mut reply, mut text, mut rows) = (Vec::new(), Vec::new(), 0);
-    while let Some(page) = cursor.next_page().await? {
+    let mut text = Vec::new();
+    let add = |(reply, rows): &mut (Vec<u8>, usize), page: &Page| {
         for row in page.rows() {
             text.clear();
             write_row(statement, row, reply.len(), &mut text)?;
-            writer::write_bulk(&mut reply, &text);
-            rows += 1;
+            writer::write_bulk(reply, &text);
+            *rows += 1;
         }
-    }
+        Ok(())
+    };
+    let (mut reply, rows) = statement.join.open(None)?.collect(add).await?;
     text.clear();
     writer::write_array_header(&mut text, rows);
     reply.splice(..0, text);

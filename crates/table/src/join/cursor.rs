@@ -1,6 +1,5 @@
 //! Runs a join. Records are read only when the caller asks for the next page.
 
-use super::Join;
 use super::batch::{BATCH_ROWS, Batch};
 use super::groups::Groups;
 use super::memory::{Memory, record_bytes};
@@ -9,6 +8,7 @@ use super::plan::{Method, Plan, Source};
 use super::reader::{Context, Reader};
 use super::sorter::Sorter;
 use super::stage::Stage;
+use super::{Join, MAX_TABLES};
 use crate::boxed::Boxed;
 use crate::cancellation;
 use crate::error::TableError;
@@ -16,13 +16,14 @@ use crate::pinned::Pinned;
 use crate::query::Query;
 use crate::transaction::Transaction;
 
-/// How often a join starts again because it has lost a snapshot.
-const RESTARTS_MAX: u32 = 2;
+/// How often a join starts again because it has lost a snapshot. Each of its tables may move meanwhile.
+const RESTARTS_MAX: usize = MAX_TABLES;
 
 /// A running join. It holds its snapshots until it is dropped.
 pub struct Cursor {
     plan: Plan,
     max_bytes: usize,
+    limit: usize,
     context: Context,
     outer: Option<Reader>,
     /// One stage for each table after the first.
@@ -32,7 +33,7 @@ pub struct Cursor {
     /// The maximum number of rows that are still to be produced.
     remaining: usize,
     /// Zero in a transaction, and once rows have been returned.
-    restarts_left: u32,
+    restarts_left: usize,
 }
 
 impl Join {
@@ -42,7 +43,9 @@ impl Join {
     /// # Errors
     /// Same as [`explain`](Self::explain).
     pub fn open(&self, transaction: Option<Transaction>) -> Result<Cursor, TableError> {
+        let limit = self.limit.unwrap_or(usize::MAX);
         Ok(Cursor {
+            limit,
             plan: Plan::new(self)?,
             max_bytes: self.max_bytes,
             restarts_left: if transaction.is_some() { 0 } else { RESTARTS_MAX },
@@ -50,7 +53,7 @@ impl Join {
             outer: None,
             stages: (1..self.inputs.len()).map(|_| Stage::default()).collect(),
             collected: Vec::new().into_iter(),
-            remaining: self.limit.unwrap_or(usize::MAX),
+            remaining: limit,
         })
     }
 }
@@ -61,22 +64,44 @@ impl Cursor {
     /// # Errors
     /// `JoinTooLarge`; `BadQuery` for an invalid sum; `Transforming` if a table changes its attributes; the errors of
     /// queries and of the transaction.
-    pub fn next_page(&mut self) -> Boxed<'_, Option<Page>> {
-        Box::pin(async move {
-            loop {
-                match self.read_page().await {
-                    Err(TableError::SnapshotExpired(_)) if self.restarts_left > 0 => self.restart(),
-                    page => {
-                        self.restarts_left = 0;
-                        return page;
-                    }
+    pub async fn next_page(&mut self) -> Result<Option<Page>, TableError> {
+        loop {
+            match self.read_page().await {
+                Err(TableError::SnapshotExpired(_)) if self.restarts_left > 0 => self.restart(),
+                page => {
+                    self.restarts_left = 0;
+                    return page;
                 }
             }
-        })
+        }
+    }
+
+    /// Adds every page to a result. Unlike a caller of [`next_page`](Self::next_page), it can start again at any page if a
+    /// snapshot is lost.
+    ///
+    /// # Errors
+    /// Those of `add` and of `next_page`.
+    pub async fn collect<A: Default>(
+        mut self,
+        mut add: impl FnMut(&mut A, &Page) -> Result<(), TableError>,
+    ) -> Result<A, TableError> {
+        let mut result = A::default();
+        loop {
+            match self.read_page().await {
+                Ok(Some(page)) => add(&mut result, &page)?,
+                Ok(None) => return Ok(result),
+                Err(TableError::SnapshotExpired(_)) if self.restarts_left > 0 => {
+                    self.restart();
+                    result = A::default();
+                }
+                Err(cause) => return Err(cause),
+            }
+        }
     }
 
     fn restart(&mut self) {
         self.restarts_left -= 1;
+        self.remaining = self.limit;
         self.outer = None;
         self.stages.fill_with(Stage::default);
         self.context.pinned.clear();
@@ -94,20 +119,22 @@ impl Cursor {
         Ok(())
     }
 
-    async fn read_page(&mut self) -> Result<Option<Page>, TableError> {
-        if self.remaining > 0 && (self.plan.is_grouped || !self.plan.order.is_empty()) {
-            self.collected = self.collect_rows().await?.into_iter();
-            self.remaining = 0;
-        }
-        if self.remaining == 0 {
-            let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
-            return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
-        }
-        let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
-        let rows = batch.rows().min(self.remaining);
-        batch.positions.truncate(rows * batch.records.len());
-        self.remaining -= rows;
-        Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
+    fn read_page(&mut self) -> Boxed<'_, Option<Page>> {
+        Box::pin(async move {
+            if self.remaining > 0 && (self.plan.is_grouped || !self.plan.order.is_empty()) {
+                self.collected = self.collect_rows().await?.into_iter();
+                self.remaining = 0;
+            }
+            if self.remaining == 0 {
+                let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
+                return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
+            }
+            let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
+            let rows = batch.rows().min(self.remaining);
+            batch.positions.truncate(rows * batch.records.len());
+            self.remaining -= rows;
+            Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
+        })
     }
 
     async fn collect_rows(&mut self) -> Result<Vec<OwnedRow>, TableError> {
