@@ -16,7 +16,7 @@ use crate::pinned::Pinned;
 use crate::query::Query;
 use crate::transaction::Transaction;
 
-/// How often a join starts again because it has lost a snapshot. Each of its tables may move meanwhile.
+/// The maximum number of restarts after a lost snapshot. It allows one move for each table of the largest join.
 const RESTARTS_MAX: usize = MAX_TABLES;
 
 /// A running join. It holds its snapshots until it is dropped.
@@ -80,7 +80,7 @@ impl Cursor {
     /// snapshot is lost.
     ///
     /// # Errors
-    /// Those of `add` and of `next_page`.
+    /// Returns any error from `add` or `next_page`.
     pub async fn collect<A: Default>(
         mut self,
         mut add: impl FnMut(&mut A, &Page) -> Result<(), TableError>,
