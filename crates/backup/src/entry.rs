@@ -1,6 +1,6 @@
 //! Splits a backup row into entries, and validates it against its table.
 
-use mnemon_store::{Collection, Kind, Row, Value};
+use mnemon_store::{Collection, Kind, Row};
 use mnemon_table::schema::Schema;
 use mnemon_term::RecordRef;
 
@@ -28,27 +28,28 @@ pub enum Entry<'a> {
     },
 }
 
+/// The value of a key in a database.
+#[derive(Clone, Copy, Debug)]
+pub enum Value<'a> {
+    /// A string.
+    Bytes(&'a [u8]),
+    /// A hash, list, set, sorted set or stream.
+    Collection(&'a Collection),
+}
+
 /// Visits the entries of a row, which must have passed [`check_row`].
-pub(crate) fn each<'a, E>(
+pub(crate) fn each<E>(
     table: &BackedTable,
-    row: &'a Row,
-    mut visit: impl FnMut(Entry<'a>) -> Result<(), E>,
+    row: &Row,
+    mut visit: impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let expires_at = row.expires_at();
     if table.database {
-        return visit(Entry::Value { key: row.key(), value: row.value(), expires_at });
+        let collection = row.as_collection();
+        let value = collection.as_deref().map_or(Value::Bytes(row.body()), Value::Collection);
+        return visit(Entry::Value { key: row.key(), value, expires_at });
     }
-    bodies(row).try_for_each(|body| visit(Entry::Record { record: RecordRef::trusted(body), expires_at }))
-}
-
-/// The records in a row of a user table.
-pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
-    let (bag, body) = match row.value() {
-        Value::Collection(Collection::Bag(bag)) => (Some(bag), None),
-        Value::Bytes(body) => (None, Some(body)),
-        Value::Collection(_) => (None, None),
-    };
-    bag.into_iter().flat_map(|bag| bag.iter()).chain(body)
+    row.records().try_for_each(|body| visit(Entry::Record { record: RecordRef::trusted(body), expires_at }))
 }
 
 /// Checks that an untrusted row is valid for a table with this schema.
@@ -56,15 +57,15 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
 /// # Errors
 /// A message that describes the mismatch.
 pub(crate) fn check_row(schema: &Schema, database: bool, row: &Row) -> Result<(), String> {
-    match (row.value(), database, schema.kind()) {
-        (Value::Collection(Collection::Bag(_)), true, _) => {}
+    match (row.is_collection(), database, schema.kind()) {
+        (_, true, _) if row.as_bag().is_some() => {}
         (_, true, _) => return Ok(()),
-        (Value::Bytes(_), false, Kind::Set | Kind::OrderedSet) => {}
-        (Value::Collection(Collection::Bag(bag)), false, Kind::Bag) if !bag.is_empty() => {}
+        (false, false, Kind::Set | Kind::OrderedSet) => {}
+        (_, false, Kind::Bag) if row.as_bag().is_some_and(|bag| !bag.is_empty()) => {}
         _ => return Err(format!("a row does not match the table kind {:?}", schema.kind())),
     }
     let mut key = Vec::with_capacity(row.key().len());
-    for body in bodies(row) {
+    for body in row.records() {
         let record =
             RecordRef::parse(body).map_err(|cause| format!("a record cannot be decoded: {cause}"))?;
         schema.check(record).map_err(|cause| cause.to_string())?;

@@ -55,7 +55,7 @@ mod writer;
 pub use backup_directory::{BackupDirectory, Draft, Listed, SUFFIX};
 pub use coverage::{Coverage, NewBackup, Scope, table_of_label};
 pub use create::{Progress, Source, write_backup};
-pub use entry::Entry;
+pub use entry::{Entry, Value};
 pub use error::BackupError;
 pub use format::{BACKUP_FORMAT, BackedTable, BackupHeader, BackupMeta};
 pub use jobs::{Job, JobProgress, JobState, Task};

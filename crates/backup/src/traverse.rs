@@ -10,7 +10,7 @@ use mnemon_term::Record;
 
 use crate::coverage::{label, node_of_label};
 use crate::encryption::Encrypting;
-use crate::entry::{Entry, bodies, check_row, each};
+use crate::entry::{Entry, check_row, each};
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader};
 use crate::reader::{BackupReader, Part, RowBlock, Summary};
@@ -187,7 +187,7 @@ fn rewritten(
         }
         Ok::<_, BackupError>(())
     };
-    for (body, answer) in bodies(row).zip(answers) {
+    for (body, answer) in row.records().zip(answers) {
         match answer {
             Rewritten::AsItIs => keep(body.to_vec())?,
             Rewritten::Gone => {}

@@ -210,6 +210,46 @@ impl Client {
         Ok(answer.iter().rev().skip(1).map(|line| line.len() as u64 + 2).sum())
     }
 
+    /// Sends encoded commands, reads as many replies, and returns the first error in them.
+    ///
+    /// # Errors
+    /// Fails if the replies do not arrive.
+    pub(crate) fn first_error(&mut self, requests: &[u8], mut unread: u64) -> Result<Option<String>, Error> {
+        self.send(requests)?;
+        let mut error = None;
+        while unread > 0 {
+            let line = self.line()?;
+            match line.split_at_checked(1).map(|(kind, rest)| (kind, rest.parse::<u64>())) {
+                Some(("*", Ok(count))) => unread += count,
+                Some(("$", Ok(length))) => {
+                    std::io::copy(&mut (&mut self.stream).take(length + 2), &mut std::io::sink())?;
+                }
+                Some(("-", _)) => error = error.or(Some(line)),
+                _ => {}
+            }
+            unread -= 1;
+        }
+        Ok(error)
+    }
+
+    /// Sends a command, and returns its reply, which must be a bulk string.
+    pub(crate) fn ask_bytes(&mut self, words: &[&str]) -> Result<Vec<u8>, Error> {
+        self.ask(words, 0)?;
+        self.bulk("the command")
+    }
+
+    /// Sends a command, and returns its reply, which must be an array of strings.
+    pub(crate) fn ask_strings(&mut self, words: &[&str]) -> Result<Vec<String>, Error> {
+        self.ask(words, 0)?;
+        let count = self.number("the command", '*')?;
+        (0..count).map(|_| Ok(String::from_utf8_lossy(&self.bulk("the command")?).into_owned())).collect()
+    }
+
+    /// Discards what the server sends, on another thread, until it disconnects.
+    pub(crate) fn drain(mut self) {
+        std::thread::spawn(move || std::io::copy(&mut self.stream, &mut std::io::sink()));
+    }
+
     fn line(&mut self) -> Result<String, Error> {
         let port = self.port;
         let failed = |source| Error::Network { port, what: "cannot read a reply", source };
@@ -351,9 +391,8 @@ impl Client {
         number.ok_or(Error::Reply { port, request, expected: "a number", reply: text })
     }
 
-    /// Reads a bulk string of at most [`MAX_LINE`] bytes.
     fn bulk(&mut self, request: &'static str) -> Result<Vec<u8>, Error> {
-        let length = self.number(request, '$')?.min(MAX_LINE);
+        let length = self.number(request, '$')?;
         let mut bytes = vec![0; usize::try_from(length + 2).unwrap_or_default()];
         let port = self.port;
         let failed = |source| Error::Network { port, what: "cannot read a reply", source };

@@ -21,6 +21,11 @@ pub(crate) fn time_of_day() -> SystemTime {
     SystemTime::now()
 }
 
+/// Lets the threads of servers go to sleep, which is when the kernel adds up their CPU time.
+pub(crate) fn settle() {
+    thread::park_timeout(Duration::from_millis(1));
+}
+
 /// A moment by which something must have happened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {

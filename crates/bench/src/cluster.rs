@@ -9,6 +9,7 @@ pub(crate) mod programs;
 mod redis_cluster;
 pub(crate) mod shared;
 mod slots;
+pub(crate) mod sweep;
 mod tasks;
 mod trio;
 mod writers;

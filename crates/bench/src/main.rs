@@ -90,6 +90,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
     let needs_server = over_resp
         || [
             Bench::Programs,
+            Bench::Sweep,
             Bench::Backup,
             Bench::Cluster,
             Bench::ClusterRam,
@@ -108,6 +109,11 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
                 && let Err(error) = cluster::programs::run(options, &mut report, &mnemon, &peers.valkey)
             {
                 report.failed("programs", "all", &error)?;
+            }
+            if options.wants(Bench::Sweep)
+                && let Err(error) = cluster::sweep::run(options, &mut report, &mnemon, &peers.valkey)
+            {
+                report.failed("sweep", "all", &error)?;
             }
             measure_server(options, &mut report, &peers, &mnemon)?;
             if options.wants(Bench::Backup)

@@ -20,7 +20,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', value_name = "BENCH,…")]
     pub(crate) only: Vec<Bench>,
 
-    /// In `programs`, run only those whose names start with this
+    /// In `programs` and `sweep`, run only the programs or settings whose names start with this
     #[arg(long, value_name = "NAME")]
     pub(crate) program: Option<String>,
 
@@ -46,6 +46,8 @@ pub(crate) struct Options {
 pub(crate) enum Bench {
     /// Job queues, a rate limiter, plain writes and a page cache on one node and on three, compared with Valkey
     Programs,
+    /// CPU time of every command on small and large values, in six settings, compared with Valkey
+    Sweep,
     /// Requests per second and CPU time per request, compared with Redis
     Resp,
     /// HGETALL of 100 fields, read by clients that do not parse the replies, compared with Redis
@@ -121,7 +123,7 @@ impl Options {
         self.only.is_empty() && bench != Bench::Shared || self.only.contains(&bench)
     }
 
-    /// Whether the real program with this name is to be measured.
+    /// Whether the program or setting with this name is to be measured.
     pub(crate) fn wants_program(&self, name: &str) -> bool {
         self.program.as_deref().is_none_or(|wanted| name.starts_with(wanted))
     }

@@ -32,19 +32,27 @@ pub(crate) fn resident_bytes(pid: u32) -> Result<u64, Error> {
 /// # Errors
 /// Fails if the process has exited or the system has no `/proc`.
 pub(crate) fn sleeps(pid: u32) -> Result<u64, Error> {
+    sum_of_threads(pid, "status", |text| {
+        text.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse().ok()
+    })
+}
+
+/// The CPU time of the current threads of process `pid`, in ns. It is exact for those that are not running.
+///
+/// # Errors
+/// Fails if the process has exited or the system has no `/proc`.
+pub(crate) fn cpu_ns(pid: u32) -> Result<u64, Error> {
+    sum_of_threads(pid, "schedstat", |text| text.split(' ').next()?.parse().ok())
+}
+
+fn sum_of_threads(pid: u32, file: &str, parse: fn(&str) -> Option<u64>) -> Result<u64, Error> {
     let path = Path::new("/proc").join(pid.to_string()).join("task");
     let threads = fs::read_dir(&path).map_err(|source| Error::File { what: "cannot read", path, source })?;
-    let sleeps = |thread: fs::DirEntry| {
-        // The thread may have exited.
-        let status = fs::read_to_string(thread.path().join("status")).ok()?;
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?
-            .trim()
-            .parse::<u64>()
-            .ok()
-    };
-    Ok(threads.flatten().filter_map(sleeps).sum())
+    // A thread may have exited.
+    Ok(threads
+        .flatten()
+        .filter_map(|thread| parse(&fs::read_to_string(thread.path().join(file)).ok()?))
+        .sum())
 }
 
 fn read(pid: u32, file: &str) -> Result<(PathBuf, String), Error> {

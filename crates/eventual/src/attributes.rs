@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mnemon_store::{Cause, Commit, Expiry, Op, RecordShape, Row, Scan, StoreError, TableOp, When};
 use mnemon_term::RecordRef;
 
-use crate::change::{Change, names_of};
+use crate::change::Change;
 use crate::eventual_replica::EventualReplica;
 use crate::key_timestamps::{CounterLocation, KeyTimestamps};
 use crate::table::{Shard, Table};
@@ -122,11 +122,11 @@ fn rewrite<'r>(row: &'r Row, shape: &RecordShape) -> Vec<Op<'r>> {
         when: When::Always,
         over_bytes_only: false,
     };
-    if row.as_collection().is_none() {
+    if !row.is_collection() {
         return vec![put(row.body())];
     }
     let delete = Op::Delete { key: row.key().into(), cause: Cause::Delete, version: 0 };
-    [delete].into_iter().chain(names_of(row).into_iter().map(put)).collect()
+    [delete].into_iter().chain(row.records().map(put)).collect()
 }
 
 /// Extends the records in a shard's timestamps and tombstones.

@@ -56,16 +56,16 @@ pub(crate) struct Element<'a> {
 }
 
 /// Subtracts `sum` from a decimal number. Other text cannot have been incremented and is returned unchanged.
-fn text_without_increments(text: &[u8], sum: i64) -> Bytes<'_> {
-    match decimal::parse_integer(text) {
+fn text_without_increments(text: Bytes<'_>, sum: i64) -> Bytes<'_> {
+    match decimal::parse_integer(&text) {
         Some(number) if sum != 0 => number.wrapping_sub(sum).to_string().into_bytes().into(),
-        _ => text.into(),
+        _ => text,
     }
 }
 
 /// The value as it was written, excluding later increments.
 fn body_without_increments<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
-    let mut written = text_without_increments(body, parts.sum(&CounterLocation::Value).unwrap_or(0));
+    let mut written = text_without_increments(body.into(), parts.sum(&CounterLocation::Value).unwrap_or(0));
     for place in parts.shares.keys() {
         let (CounterLocation::Attribute(attribute), Some(sum)) = (place, parts.sum(place)) else { continue };
         let record = RecordRef::trusted(&written);
@@ -81,27 +81,42 @@ fn body_without_increments<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
 
 /// An element's value, or `None` if it is absent. Set members and bag objects have only a name, and an empty
 /// value.
-pub(crate) fn value_of<'r>(row: Option<&'r Row>, name: &[u8]) -> Option<&'r [u8]> {
-    match row?.value() {
-        Value::Collection(Collection::Hash(hash)) => hash.get(name),
-        Value::Collection(Collection::Bag(bag)) => bag.contains(name).then_some(&[]),
-        Value::Collection(Collection::Set(set)) => set.contains(name).then_some(&[]),
-        _ => None,
+pub(crate) fn value_of<'r>(row: Option<&'r Row>, name: &[u8]) -> Option<Cow<'r, [u8]>> {
+    fn within<'c>(collection: &'c Collection, name: &[u8]) -> Option<&'c [u8]> {
+        match collection {
+            Collection::Hash(hash) => hash.get(name),
+            Collection::Bag(bag) => bag.contains(name).then_some(&[]),
+            Collection::Set(set) => set.contains(name).then_some(&[]),
+            _ => None,
+        }
+    }
+    match row?.as_collection()? {
+        Cow::Borrowed(collection) => within(collection, name).map(Cow::Borrowed),
+        Cow::Owned(packed) => within(&packed, name).map(|value| value.to_vec().into()),
     }
 }
 
 /// The names of all elements of a row.
-pub(crate) fn names_of(row: &Row) -> Vec<&[u8]> {
-    match row.value() {
-        Value::Collection(Collection::Hash(hash)) => hash.iter().map(|element| element.field()).collect(),
-        Value::Collection(Collection::Bag(bag)) => bag.iter().collect(),
-        Value::Collection(Collection::Set(set)) => set.iter().collect(),
-        _ => Vec::new(),
+pub(crate) fn names_of(row: &Row) -> Vec<Cow<'_, [u8]>> {
+    fn within(collection: &Collection) -> Vec<Cow<'_, [u8]>> {
+        match collection {
+            Collection::Hash(hash) => hash.iter().map(|element| element.field().into()).collect(),
+            Collection::Bag(bag) => bag.iter().map(Cow::Borrowed).collect(),
+            Collection::Set(set) => set.iter().collect(),
+            _ => Vec::new(),
+        }
+    }
+    match row.as_collection() {
+        None => Vec::new(),
+        Some(Cow::Borrowed(collection)) => within(collection),
+        Some(Cow::Owned(packed)) => {
+            within(&packed).into_iter().map(|name| name.into_owned().into()).collect()
+        }
     }
 }
 
 pub(crate) fn is_set(row: Option<&Row>) -> bool {
-    matches!(row.map(Row::value), Some(Value::Collection(Collection::Set(_))))
+    matches!(row.and_then(Row::as_collection).as_deref(), Some(Collection::Set(_)))
 }
 
 /// Selects the parts of a key to send.
@@ -224,11 +239,11 @@ fn shares_of(parts: &Parts, filter: PartFilter<'_>) -> Vec<(CounterLocation, Sha
 }
 
 fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, filter: PartFilter<'a>) -> Vec<Element<'a>> {
-    let element = |name: &'a [u8], timestamp| {
+    let element = |name: Bytes<'a>, timestamp| {
         let sum =
-            if parts.shares.is_empty() { None } else { parts.sum(&CounterLocation::Field(name.into())) };
-        let value = value_of(row, name).map(|value| text_without_increments(value, sum.unwrap_or(0)));
-        Element { name: name.into(), timestamp, value }
+            if parts.shares.is_empty() { None } else { parts.sum(&CounterLocation::Field((*name).into())) };
+        let value = value_of(row, &name).map(|value| text_without_increments(value, sum.unwrap_or(0)));
+        Element { name, timestamp, value }
     };
     if let PartFilter::At(timestamp, Some(names)) = filter {
         let written = |name: &&'a [u8]| parts.element(name, value_of(row, name).is_some()) == timestamp;
@@ -236,14 +251,15 @@ fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, filter: PartFilter<'a
             .iter()
             .map(|name| &**name)
             .filter(written)
-            .map(|name| element(name, timestamp))
+            .map(|name| element(name.into(), timestamp))
             .collect();
     }
     let listed = parts.elements.iter().filter(|(_, timestamp)| filter.has(**timestamp));
-    let mut elements: Vec<Element<'a>> = listed.map(|(name, timestamp)| element(name, *timestamp)).collect();
+    let mut elements: Vec<Element<'a>> =
+        listed.map(|(name, timestamp)| element((**name).into(), *timestamp)).collect();
     if parts.rest > HybridTimestamp::ZERO && filter.has(parts.rest) {
         let names = row.map(names_of).unwrap_or_default().into_iter();
-        let rest = names.filter(|name| !parts.elements.contains_key(*name));
+        let rest = names.filter(|name| !parts.elements.contains_key(&**name));
         elements.extend(rest.map(|name| element(name, parts.rest)));
     }
     elements

@@ -96,7 +96,7 @@ fn append_write(table: &Table, write: &LocalWrite, mode: Mode, to: Vec<u8>) -> R
         Some(KeyTimestamps::Whole(whole)) if *whole != timestamp => return Ok(to),
         Some(KeyTimestamps::Whole(_)) => {
             let row = locked.row();
-            if row.as_ref().is_none_or(|row| row.as_collection().is_none() && fits(row.body().len())) {
+            if row.as_ref().is_none_or(|row| !row.is_collection() && fits(row.body().len())) {
                 let (body, expires_at) =
                     (row.as_ref().map(Row::body), row.as_ref().and_then(Row::expires_at));
                 let change = Change::of_whole(write.table, key, timestamp, body, expires_at);

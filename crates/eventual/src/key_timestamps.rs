@@ -215,7 +215,7 @@ impl Parts {
         self.shares.clear();
         self.initial = None;
         self.rest = HybridTimestamp::ZERO;
-        self.is_lost = row.is_none_or(|row| row.as_collection().is_none());
+        self.is_lost = row.is_none_or(|row| !row.is_collection());
     }
 
     /// Whether a received value should be accepted although its timestamp equals the local one. The value is

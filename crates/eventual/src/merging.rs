@@ -173,7 +173,7 @@ impl EventualReplica {
     pub(crate) fn start_nil_counters(&self, locked: &Locked<'_>, parts: &Parts, now_ms: u64) {
         for place in parts.shares.keys() {
             if let CounterLocation::Attribute(attribute) = place
-                && let Some(row) = locked.row().filter(|row| row.as_collection().is_none())
+                && let Some(row) = locked.row().filter(|row| !row.is_collection())
                 && let (record, position) = (RecordRef::trusted(row.body()), usize::from(*attribute))
                 && record.get(position).is_some_and(TermRef::is_nil)
                 && let Some(Ok(counted)) = parts.sum(place).map(|sum| record.with(position, sum))

@@ -113,12 +113,12 @@ fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64
                 let counted = if parts.shares.is_empty() { None } else { counted(seed, &place(), value) };
                 counted.unwrap_or_else(|| mix(seed, parts.element(name, true).bits()))
             };
-            match collection {
+            match &*collection {
                 Collection::Hash(hash) => {
                     hash.iter().fold(1, |sum, field| sum ^ element(field.field(), field.value()))
                 }
                 Collection::Bag(bag) => bag.iter().fold(1, |sum, object| sum ^ element(object, &[])),
-                Collection::Set(set) => set.iter().fold(2, |sum, member| sum ^ element(member, &[])),
+                Collection::Set(set) => set.iter().fold(2, |sum, member| sum ^ element(&member, &[])),
                 _ => 0,
             }
         }

@@ -124,7 +124,7 @@ impl Node {
 fn elements(row: &Row) -> String {
     let mut names = crate::change::names_of(row);
     names.sort_unstable();
-    let value = |name: &&[u8]| crate::change::value_of(Some(row), name).map(<[u8]>::to_vec);
+    let value = |name: &[u8]| crate::change::value_of(Some(row), name).map(Vec::from);
     let shown = names.iter().map(|name| (String::from_utf8_lossy(name), value(name)));
     let is_set = crate::change::is_set(Some(row));
     format!("set: {is_set}, {:?}", shown.collect::<Vec<_>>())

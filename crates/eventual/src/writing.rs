@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use mnemon_store::bits::{BitStep, grown_len};
-use mnemon_store::collection::Collection;
 use mnemon_store::op::SetStep;
 use mnemon_store::{Cause, Expiry, Kind, Op, OpError, Outcome, Row, StoreError, TableId, Value, When};
 
@@ -105,9 +104,7 @@ fn length_after(row: Option<&Row>, op: &Op<'_>, earlier: Option<usize>) -> Resul
     });
     let length = match op {
         Op::Append { .. } | Op::ChangeSet { .. } => present + payload_bytes(op),
-        Op::Put { .. } if matches!(row.map(Row::value), Some(Value::Collection(Collection::Bag(_)))) => {
-            present + payload_bytes(op)
-        }
+        Op::Put { .. } if row.and_then(Row::as_bag).is_some() => present + payload_bytes(op),
         Op::FieldPut { fields, .. } => {
             let replaced: usize = fields.iter().map(|(field, _)| replaced(field)).sum();
             (present + payload_bytes(op)).saturating_sub(replaced)

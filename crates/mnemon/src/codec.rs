@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
-use mnemon_store::{Collection, Row, Value};
+use mnemon_store::{Row, Value};
 use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError};
 use mnemon_term::{RecordRef, Term, from_record, to_record_with_notes, to_term};
@@ -26,16 +26,6 @@ use crate::migration_guard::MigrationGuard;
 #[inline]
 pub(crate) fn term<V: Serialize + ?Sized>(value: &V) -> Result<Term, TableError> {
     Ok(to_term(value)?)
-}
-
-/// The encoded records of a row: a single record or, in a bag, all records of the key in insertion order.
-pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
-    let (one, bag) = match row.value() {
-        Value::Bytes(body) => (Some(body), None),
-        Value::Collection(Collection::Bag(bag)) => (None, Some(bag)),
-        Value::Collection(_) => (None, None),
-    };
-    one.into_iter().chain(bag.into_iter().flat_map(|bag| bag.iter()))
 }
 
 /// Encodes and decodes records for one table handle and its clones.
@@ -203,7 +193,7 @@ impl<T: DeserializeOwned> Codec<T> {
             // than the record that it yields.
             Value::Bytes(body) => self.value(table, row.version(), RecordRef::trusted(body)).map(Some),
             Value::Collection(_) => {
-                let body = bodies(row).next();
+                let body = row.records().next();
                 body.map(|body| self.value(table, row.version(), RecordRef::trusted(body))).transpose()
             }
         }
@@ -211,7 +201,7 @@ impl<T: DeserializeOwned> Codec<T> {
 
     /// Decodes all records of a row.
     pub(crate) fn all(&self, table: &Table, row: &Row) -> Result<Vec<T>, TableError> {
-        bodies(row).map(|body| self.value(table, row.version(), RecordRef::trusted(body))).collect()
+        row.records().map(|body| self.value(table, row.version(), RecordRef::trusted(body))).collect()
     }
 
     /// Encodes a value as a record.

@@ -9,7 +9,6 @@ use mnemon_table::{LocalTable, RecordScan, Table, TableError as Error};
 use mnemon_term::{RecordRef, TermRef};
 use serde::de::DeserializeOwned;
 
-use crate::codec::bodies;
 use crate::layout::Layout;
 
 /// The number of records sampled, unless none of them fits the type.
@@ -37,7 +36,7 @@ impl DecodeSample {
             return trial;
         };
         for row in table.pages(&snapshot).map_while(Result::ok).flatten() {
-            for body in bodies(&row) {
+            for body in row.records() {
                 trial.add::<T>(RecordRef::trusted(body), &schema, &layout);
                 if trial.read + trial.refused >= SAMPLE_SIZE && !trial.is_misfit() {
                     return trial;

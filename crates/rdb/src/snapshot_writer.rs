@@ -1,5 +1,6 @@
 //! Writes RDB files one value at a time, in the encodings of `DUMP`.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use mnemon_store::{Collection, Value};
@@ -26,9 +27,9 @@ pub enum Dialect {
 impl Dialect {
     /// Whether a file in this dialect can hold the expiry times of the value's fields, if it has any.
     #[must_use]
-    pub fn supports(self, value: Value<'_>) -> bool {
+    pub fn supports(self, value: &Value<'_>) -> bool {
         match value {
-            Value::Collection(Collection::Hash(hash)) if self == Self::Common => {
+            Value::Collection(Cow::Borrowed(Collection::Hash(hash))) if self == Self::Common => {
                 hash.next_expiry_ms().is_none()
             }
             _ => true,
@@ -74,12 +75,12 @@ impl<W: Write> SnapshotWriter<W> {
         value: Value<'_>,
         expires_at_ms: Option<u64>,
     ) -> io::Result<()> {
-        if !self.dialect.supports(value) {
+        if !self.dialect.supports(&value) {
             return Err(io::Error::other(format!("the hash {} has expiring fields", key.escape_ascii())));
         }
-        let payload = match value {
+        let payload = match &value {
             Value::Bytes(string) => dump_string(string),
-            Value::Collection(Collection::Hash(hash))
+            Value::Collection(Cow::Borrowed(Collection::Hash(hash)))
                 if self.dialect == Dialect::Valkey && hash.next_expiry_ms().is_some() =>
             {
                 dump_valkey_hash(hash)

@@ -2,7 +2,6 @@
 //! followed by the consumer groups.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use mnemon_store::collection::{Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata};
 
@@ -115,7 +114,7 @@ fn read_pack(first: StreamId, mut pack: Elements<'_>, stream: &mut Stream, bytes
 }
 
 fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
-    let mut group = Group { last: id(input)?, ..Group::default() };
+    let mut group = Group::after(id(input)?);
     if version >= 2 {
         input.number()?;
     }
@@ -126,8 +125,8 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
         given.insert(id, (given_ms, input.number()?));
     }
     for _ in 0..input.number()? {
-        let name: Arc<[u8]> = (&*input.string()?).into();
-        let heard_ms = u64::from_le_bytes(input.array()?);
+        let name = input.string()?.to_vec();
+        let name = group.touch_consumer(&name, u64::from_le_bytes(input.array()?));
         if version >= 3 {
             input.take_bytes(8)?;
         }
@@ -136,19 +135,18 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
             let (given_ms, count) = given.remove(&id).ok_or(RdbError::Damaged(
                 "a stream consumer has a pending entry that its group does not list",
             ))?;
-            group.pending.insert(id, Pending { consumer: name.clone(), given_ms, count });
+            group.put_pending(id, Pending { consumer: name.clone(), given_ms, count });
         }
-        group.consumers.insert(name, heard_ms);
     }
     if version >= 5 {
         // Entries that `XNACK` has released have no owner. Mnemon needs one, and uses the empty name.
-        let name: Arc<[u8]> = Arc::from(&b""[..]);
         for _ in 0..input.number()? {
             let id = raw_id(input.take_bytes(16)?)?;
             let (given_ms, count) =
                 given.remove(&id).ok_or(RdbError::Damaged("a released stream entry is not pending"))?;
-            group.pending.insert(id, Pending { consumer: name.clone(), given_ms, count });
-            group.consumers.entry(name.clone()).or_insert(given_ms);
+            let seen_ms = group.consumers().get(&b""[..]).map_or(given_ms, |consumer| consumer.seen_ms);
+            let consumer = group.touch_consumer(b"", seen_ms);
+            group.put_pending(id, Pending { consumer, given_ms, count });
         }
     }
     if given.is_empty() {
@@ -228,20 +226,17 @@ fn write_group(group: &Group, out: &mut Vec<u8>) {
     put_id(out, group.last);
     // The number of entries that the group has read is unknown.
     put_number(out, u64::MAX);
-    put_number(out, group.pending.len() as u64);
-    let mut held: HashMap<&Arc<[u8]>, Vec<StreamId>> = HashMap::new();
-    for (id, pending) in &group.pending {
+    put_number(out, group.pending().len() as u64);
+    for (id, pending) in group.pending() {
         out.extend(raw_bytes(*id));
         out.extend(pending.given_ms.to_le_bytes());
         put_number(out, pending.count);
-        held.entry(&pending.consumer).or_default().push(*id);
     }
-    put_number(out, group.consumers.len() as u64);
-    for (name, heard_ms) in &group.consumers {
+    put_number(out, group.consumers().len() as u64);
+    for (name, consumer) in group.consumers() {
         put_string(out, name);
-        out.extend(heard_ms.to_le_bytes());
-        let held = held.remove(name).unwrap_or_default();
-        put_number(out, held.len() as u64);
-        held.iter().for_each(|id| out.extend(raw_bytes(*id)));
+        out.extend(consumer.seen_ms.to_le_bytes());
+        put_number(out, consumer.count_pending() as u64);
+        group.pending_of(name, ..).for_each(|(id, _)| out.extend(raw_bytes(*id)));
     }
 }

@@ -47,7 +47,7 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
         }
         Collection::Set(set) => {
             head(2);
-            set.iter().for_each(|member| put_string(&mut out, member));
+            set.iter().for_each(|member| put_string(&mut out, &member));
             BASE_VERSION
         }
         Collection::Hash(hash) if hash.next_expiry_ms().is_some() => {

@@ -62,11 +62,11 @@ fn streams() -> impl Strategy<Value = Stream> {
             }
         }
         for number in 0..groups {
-            let mut group = Group { last: id, ..Group::default() };
+            let mut group = Group::after(id);
             let consumer = group.touch_consumer(&[b'c', number as u8], number);
             for entry in stream.range(StreamId::MIN..=StreamId::MAX).step_by(3) {
                 let pending = Pending { consumer: consumer.clone(), given_ms: number, count: 1 };
-                group.pending.insert(entry.id(), pending);
+                group.put_pending(entry.id(), pending);
             }
             stream.put_group(format!("group {number}").as_bytes(), group);
         }

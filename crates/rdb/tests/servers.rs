@@ -70,6 +70,7 @@ fn sorted_set(members: &[(&str, f64)]) -> Value {
 fn sorted(value: &Value) -> Value {
     match value {
         Value::Collection(Collection::Set(members)) => {
+            let members: Vec<_> = members.iter().collect();
             let mut members: Vec<&str> =
                 members.iter().map(|member| str::from_utf8(member).expect("a text")).collect();
             members.sort_unstable();
@@ -138,9 +139,9 @@ fn streams_of_all_servers_have_their_groups() {
         assert_eq!((facts.last, facts.last_deleted, facts.added), (id(9, 9), id(2, 1), 6), "{server}");
         let group = stream.group(b"group").unwrap();
         let pending: Vec<_> =
-            group.pending.iter().map(|(id, pending)| (*id, &*pending.consumer, pending.count)).collect();
+            group.pending().iter().map(|(id, pending)| (*id, &*pending.consumer, pending.count)).collect();
         assert_eq!(pending, [(id(3, 1), &b"ann"[..], 1), (id(4, 1), b"bob", 1)], "{server}");
-        assert_eq!((group.last, group.consumers.len()), (id(4, 1), 2), "{server}");
+        assert_eq!((group.last, group.consumers().len()), (id(4, 1), 2), "{server}");
         // A stream that this crate dumps can be restored by it.
         let again = restore(&dump(&Value::Collection(Collection::Stream(stream.clone())))).unwrap();
         assert_eq!(again, Value::Collection(Collection::Stream(stream)), "{server}");
@@ -197,7 +198,7 @@ fn a_stream_entry_released_by_xnack_stays_pending() {
     assert_eq!(restore(&dump(&value)).unwrap(), value);
     let Value::Collection(Collection::Stream(stream)) = value else { panic!("no stream") };
     let group = stream.group(b"group").unwrap();
-    let pending: Vec<_> = group.pending.iter().map(|(id, pending)| (id.ms, &*pending.consumer)).collect();
+    let pending: Vec<_> = group.pending().iter().map(|(id, pending)| (id.ms, &*pending.consumer)).collect();
     assert_eq!(pending, [(1, &b"ann"[..]), (2, &b""[..])]);
 }
 

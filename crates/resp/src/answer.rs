@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use mnemon_store::collection::Hash;
-use mnemon_store::{Collection, Row, Value};
+use mnemon_store::collection::{CollectionType as _, Hash};
+use mnemon_store::{Collection, Row};
 use mnemon_table::TableError;
 use mnemon_table::router::{Outcome, Rejected};
 
@@ -273,11 +273,7 @@ fn write_each(answers: &[Answer], version: Version, out: &mut Vec<u8>) {
 }
 
 fn write_hash(row: &Row, part: HashPart, version: Version, out: &mut Vec<u8>) {
-    let empty = Hash::default();
-    let hash = match row.value() {
-        Value::Collection(Collection::Hash(hash)) => hash,
-        _ => &empty,
-    };
+    let hash = Hash::of_row(row).unwrap_or_default();
     match part {
         HashPart::All => writer::write_map_header(out, hash.len(), version),
         HashPart::Fields | HashPart::Values => writer::write_array_header(out, hash.len()),
@@ -318,16 +314,16 @@ fn estimate_elements_size(row: &Row, part: &Elements) -> usize {
 }
 
 fn write_elements(row: &Row, part: &Elements, version: Version, out: &mut Vec<u8>) {
-    match (row.value(), part) {
-        (Value::Collection(Collection::List(list)), Elements::Positions(range)) => {
+    match (row.as_collection().as_deref(), part) {
+        (Some(Collection::List(list)), Elements::Positions(range)) => {
             writer::write_array_header(out, range.len());
             list.range(range.clone()).for_each(|element| writer::write_bulk(out, element));
         }
-        (Value::Collection(Collection::Set(set)), Elements::Members) => {
+        (Some(Collection::Set(set)), Elements::Members) => {
             writer::write_set_header(out, set.len(), version);
-            set.iter().for_each(|member| writer::write_bulk(out, member));
+            set.iter().for_each(|member| writer::write_bulk(out, &member));
         }
-        (Value::Collection(Collection::SortedSet(set)), Elements::Ranks { ranks, reversed, with_scores }) => {
+        (Some(Collection::SortedSet(set)), Elements::Ranks { ranks, reversed, with_scores }) => {
             let is_flat = version == Version::Resp2;
             let parts = if *with_scores && is_flat { 2 } else { 1 };
             writer::write_array_header(out, ranks.len() * parts);
@@ -341,8 +337,7 @@ fn write_elements(row: &Row, part: &Elements, version: Version, out: &mut Vec<u8
                 }
             };
             if *reversed {
-                let members: Vec<_> = set.range(ranks.clone()).collect();
-                members.into_iter().rev().for_each(write);
+                set.range(ranks.clone()).rev().for_each(write);
             } else {
                 set.range(ranks.clone()).for_each(&mut write);
             }

@@ -60,6 +60,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
         Op::ChangeFieldExpiry { step, .. } => hash::apply::change_expiry(slot, step),
         Op::Assemble { length, .. } => assemble(slot, *length),
+        Op::Reinsert { planned, .. } => reinsert(slot, planned.0.as_ref()),
         // `Get` and `Named` are handled above. Whole-table operations are handled by the commit code.
         Op::Get { .. } | Op::Named { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }
@@ -91,8 +92,18 @@ fn delete(slot: &mut impl RowSlot, cause: Cause, version: u64) -> Outcome {
     Outcome::Removed(slot.remove(cause))
 }
 
+fn reinsert(slot: &mut impl RowSlot, planned: Option<&Row>) -> Result<Outcome, OpError> {
+    let old = match slot.removed_row(planned)? {
+        Some(row) => slot.put(row.renamed(slot.version(), row.expires_at(), slot.key())),
+        None => slot.remove(Cause::Delete),
+    };
+    slot.free(old);
+    slot.wake();
+    Ok(Outcome::Changed(true))
+}
+
 fn assemble(slot: &mut impl RowSlot, length: u64) -> Result<Outcome, OpError> {
-    let chunks: &List = elements::present(slot)?.ok_or(OpError::Missing)?;
+    let chunks = elements::present::<List>(slot)?.ok_or(OpError::Missing)?;
     if chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>() != length {
         return Err(OpError::Missing);
     }

@@ -4,7 +4,11 @@
 //! A field has 1 to 64 bits (at most 63 if unsigned) at any offset. Bits past the end of a string read as
 //! zero. The caller that applies a step decides whether a string may grow, and how far.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
+
+use crate::row::Row;
 
 /// Maximum string length in bytes, like Redis's `proto-max-bulk-len`.
 pub const STRING_MAX: usize = 512 * 1024 * 1024;
@@ -103,6 +107,18 @@ impl BitField {
         self.wrapped((window >> behind).cast_signed())
     }
 
+    /// Like `read`, from the string of a row. O(1), even in an overlay.
+    #[must_use]
+    pub fn read_from(&self, row: Option<&Row>) -> i64 {
+        let (window, field) = self.window();
+        row.map_or(0, |row| field.read(&row.part_of_body(window)))
+    }
+
+    /// The bytes that hold a valid field, and the field relative to them.
+    pub(crate) fn window(&self) -> (Range<usize>, Self) {
+        (self.place().0..self.end_byte() as usize, Self { offset: self.offset % 8, ..*self })
+    }
+
     /// Writes the low bits of a number; the string must be long enough.
     fn write(&self, body: &mut [u8], number: i64) {
         let (first, behind) = self.place();
@@ -162,15 +178,18 @@ impl BitStep {
         self.field.is_valid() && self.next(old).is_some_and(|new| new != old)
     }
 
-    /// Runs the step on a string that is long enough. Returns `None` on overflow with `Overflow::Fail`.
+    /// The result of the step on a field with this value: `None` on overflow with `Overflow::Fail`.
+    pub(crate) fn answer(&self, old: i64) -> Option<i64> {
+        self.next(old).map(|new| if matches!(self.action, BitAction::Add(_)) { new } else { old })
+    }
+
+    /// Runs the step on a string that is long enough, and returns its result.
     pub(crate) fn run(&self, body: &mut [u8]) -> Option<i64> {
         let old = self.field.read(body);
-        if !self.writes() {
-            return Some(old);
+        if self.writes() {
+            self.field.write(body, self.next(old)?);
         }
-        let new = self.next(old)?;
-        self.field.write(body, new);
-        Some(if matches!(self.action, BitAction::Set(_)) { old } else { new })
+        self.answer(old)
     }
 }
 

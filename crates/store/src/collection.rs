@@ -2,7 +2,7 @@
 //! objects under a key of a bag.
 //!
 //! All are persistent data structures. A clone shares every element, so a before-image for an open snapshot
-//! copies only the changed path, not the whole value.
+//! copies only the changed path, not the whole value. Small hashes, lists, sets and sorted sets are `packed` instead.
 //!
 //! Each type has a module for its data structure, with submodules for its operations (`step`), their
 //! execution (`apply`) and its serialization (`formats`).
@@ -11,15 +11,19 @@ pub mod bag;
 pub(crate) mod formats;
 pub mod hash;
 pub(crate) mod list;
+pub(crate) mod packed;
 mod pages;
 mod sequence;
 pub(crate) mod set;
 pub(crate) mod sorted_set;
 pub(crate) mod stream;
 
+use std::borrow::Cow;
+
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};
 
+use crate::row::Row;
 use crate::row_image::tokens::{Token, TokenReader, Tokens};
 pub use bag::Bag;
 use formats::Formats;
@@ -27,13 +31,18 @@ pub use formats::bytes_of_term;
 pub use hash::Hash;
 use hash::formats::ExpiringImage;
 pub use list::{End, List, positions};
+use packed::{Buffer, Packing};
 pub use sequence::Sequence;
 pub use set::Set;
 pub use sorted_set::{LexBound, ScoreBound, SortedSet, Span};
-pub use stream::{Claim, Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim};
+pub use stream::{
+    Claim, Consumer, Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim,
+};
 
 /// A concrete collection type.
-pub trait CollectionType: Default + Sized {
+pub trait CollectionType: Clone + Default {
+    /// The value of a row, if it has this type. O(1), and allocates nothing.
+    fn of_row(row: &Row) -> Option<Cow<'_, Self>>;
     /// Downcasts a collection to this type.
     fn of(collection: &Collection) -> Option<&Self>;
     /// Downcasts a collection to this type, mutably.
@@ -98,6 +107,15 @@ macro_rules! collection_types {
         }
 
         $(impl CollectionType for $name {
+            #[inline]
+            fn of_row(row: &Row) -> Option<Cow<'_, Self>> {
+                match row.as_collection()? {
+                    Cow::Borrowed(Collection::$name(own)) => Some(Cow::Borrowed(own)),
+                    Cow::Owned(Collection::$name(own)) => Some(Cow::Owned(own)),
+                    _ => None,
+                }
+            }
+
             fn of(collection: &Collection) -> Option<&Self> {
                 if let Collection::$name(own) = collection { Some(own) } else { None }
             }
@@ -172,6 +190,29 @@ collection_types! {
 }
 
 impl Collection {
+    /// The bytes of a collection that fits into its row.
+    pub(crate) fn packed(&self) -> Option<(Packing, &[u8])> {
+        match self {
+            Self::Hash(hash) => Some((Packing::Hash, hash.packed()?)),
+            Self::List(list) => Some((Packing::List, list.elements.packed()?)),
+            Self::Set(set) => set.packed(),
+            Self::SortedSet(set) => Some((Packing::SortedSet, set.packed()?)),
+            Self::Bag(_) | Self::Stream(_) => None,
+        }
+    }
+
+    /// The inverse of `packed`.
+    #[inline]
+    pub(crate) fn unpack(packing: Packing, bytes: Buffer) -> Self {
+        match packing {
+            Packing::Hash => Self::Hash(Hash::unpack(bytes)),
+            Packing::List => Self::List(List { elements: Sequence::unpack(bytes) }),
+            Packing::Set => Self::Set(Set::unpack(bytes)),
+            Packing::Integers => Self::Set(Set::unpack_integers(bytes)),
+            Packing::SortedSet => Self::SortedSet(SortedSet::unpack(bytes)),
+        }
+    }
+
     /// Whether this is a hash that stores a field with an expiry time.
     #[must_use]
     #[inline]
@@ -185,8 +226,7 @@ impl Collection {
         matches!(self, Self::Hash(_) | Self::Set(_) | Self::Bag(_)) && !self.has_field_expiry()
     }
 
-    /// Estimates the memory used by the elements and by the collection itself, which dominates in a small
-    /// collection.
+    /// Estimates the memory used by the elements and by the collection itself.
     #[must_use]
     pub fn memory(&self) -> usize {
         /// The two reference counts of an `Arc`.

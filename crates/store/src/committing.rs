@@ -145,10 +145,10 @@ impl Store {
             }
         };
         locations.copies.iter().for_each(|copy| copy.record_filling(context.version));
-        let mut cleared = Vec::new();
-        let mut changes = Vec::new();
-        let mut outcomes = SmallVec::new();
+        let (mut cleared, mut changes, mut outcomes) = (Vec::new(), Vec::new(), SmallVec::new());
         for (place, (op, location)) in commit.ops.iter().zip(&locations.ops).enumerate() {
+            let previous = outcomes.last().filter(|_| commit.ops[place - 1].table == op.table);
+            context.follow(&op.op, previous);
             outcomes.push(held.apply(op, *location, &mut context, &mut cleared));
             if commit.with_before {
                 let known = changes.len();

@@ -443,7 +443,7 @@ impl TableReplica {
     pub(crate) fn old_versions_bytes(&self) -> usize {
         let rows: usize = self.shards.iter().map(|shard| shard.read().rows.old_versions.bytes()).sum();
         let indexes = self.indexes();
-        rows + indexes.iter().map(|index| index.entries.read().old_versions.bytes()).sum::<usize>()
+        rows + indexes.iter().map(|index| index.entries.read().old_versions_bytes()).sum::<usize>()
     }
 
     /// Drops before-images that no snapshot needs, one page per lock acquisition.
@@ -458,6 +458,9 @@ impl TableReplica {
         for index in self.indexes().iter() {
             if !index.entries.read().old_versions.is_empty() {
                 purge(|from| index.entries.write().old_versions.purge(retention, from));
+            }
+            if index.entries.read().bags.as_ref().is_some_and(|bags| !bags.old_versions.is_empty()) {
+                purge(|from| index.entries.write().bags_mut().old_versions.purge(retention, from));
             }
         }
     }

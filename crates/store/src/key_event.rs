@@ -93,7 +93,7 @@ impl KeyEvent {
 
     /// The event of the usual write to a row of this type.
     fn of_value(row: &Row) -> Option<Self> {
-        match row.as_collection().map(|collection| &**collection) {
+        match row.as_collection().as_deref() {
             None => Some(Self::Set),
             Some(Collection::Hash(_)) => Some(Self::Hset),
             Some(Collection::List(_)) => Some(Self::Rpush),

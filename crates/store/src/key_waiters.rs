@@ -45,7 +45,7 @@ impl Demand {
 
     fn has_type_of(&self, row: &Row) -> bool {
         matches!(
-            (self, row.as_collection().map(Arc::as_ref)),
+            (self, row.as_collection().as_deref()),
             (Self::ListElement, Some(Collection::List(_)))
                 | (Self::SortedSetMember, Some(Collection::SortedSet(_)))
                 | (Self::GroupEntry(_) | Self::StreamEntry, Some(Collection::Stream(_)))

@@ -1,7 +1,7 @@
 //! Keeps the copying of large values outside the locks of in-memory tables. Their rows are built before a
 //! commit takes its locks, and the replaced rows are freed after it releases them, so readers of other rows
-//! in the shard do not wait for megabytes to be copied. Values computed from the current row (`APPEND`, a
-//! hash field) are still copied under the lock.
+//! in the shard do not wait for megabytes to be copied. A string that a reader holds is still copied under the
+//! lock when a part of it changes.
 
 use crate::kind::Kind;
 use crate::op::{Expiry, Op, When};
@@ -64,8 +64,7 @@ impl LargeRows {
                 && row.expires_at() == expires_at
                 && row.body().len() == body.len()
         })?;
-        let (_, mut row) = self.built.swap_remove(place);
-        row.alter(version, |_| ()).then_some(row)
+        Some(self.built.swap_remove(place).1.restamped(version, expires_at))
     }
 }
 
@@ -113,12 +112,12 @@ mod tests {
         let body = vec![7; LARGE];
         for (expiry, expires_at) in [(Expiry::Never, None), (Expiry::At(9), Some(9))] {
             let mut large = build(Kind::Set, &put(&body, expiry, When::Always));
-            let address = large.as_ref().unwrap().built[0].1.address();
+            let address = large.as_ref().unwrap().built[0].1.body().as_ptr();
             assert!(built(&mut large, 5, Some(77), b"k", &body).is_none(), "another expiry");
             assert!(built(&mut large, 5, expires_at, b"l", &body).is_none(), "another key");
             assert!(built(&mut large, 5, expires_at, b"k", &body.clone()).is_none(), "another value");
             let row = built(&mut large, 5, expires_at, b"k", &body).unwrap();
-            assert_eq!((row.address(), row.version(), row.expires_at()), (address, 5, expires_at));
+            assert_eq!((row.body().as_ptr(), row.version(), row.expires_at()), (address, 5, expires_at));
             assert!(built(&mut large, 6, expires_at, b"k", &body).is_none(), "it is written");
         }
     }

@@ -35,7 +35,7 @@ pub use mnemon_platform::system::ProcessMemory;
 
 use crate::error::StoreError;
 use crate::op::Op;
-use crate::row::Row;
+use crate::row::{IfShared, Row};
 use cost::{Cost, Existing};
 use ledger::{Grant, Lack, Ledger, Request};
 use meter::Meter;
@@ -289,9 +289,8 @@ impl MemoryBudget {
         row: Option<&Row>,
     ) -> Result<Reservation, StoreError> {
         let cost = Cost::of(op, || Existing {
-            length: row.map_or(0, |row| row.body().len()),
-            // Only the overlay's own rows have no version.
-            is_exclusive: row.is_some_and(|row| row.version() == 0),
+            length: row.map_or(0, Row::body_len),
+            editable_length: row.map_or(0, |row| row.editable_len(IfShared::Patch)),
         });
         self.reserve(cost.payload.saturating_mul(2).saturating_add(cost.growth).saturating_add(cost.scratch))
     }

@@ -22,7 +22,7 @@ const OLD_VERSION_OVERHEAD: usize = 64;
 const COLLECTION_BYTES_MAX: usize = 16 << 20;
 
 fn bytes_of(row: &Row) -> usize {
-    let most = if row.as_collection().is_some() { COLLECTION_BYTES_MAX } else { usize::MAX };
+    let most = if row.is_collection() { COLLECTION_BYTES_MAX } else { usize::MAX };
     row.memory().min(most) + OLD_VERSION_OVERHEAD
 }
 

@@ -333,6 +333,27 @@ pub enum Op<'a> {
         #[serde(borrow, deserialize_with = "named::deserialize")]
         op: Box<Op<'a>>,
     },
+    /// Replaces the row with the one that the preceding operation has deleted, or deletes it if that found none. The pair
+    /// renames a row without carrying its value. Fails with `Missing` unless it directly follows a `Delete` on the same
+    /// table. Needs format level 19. Outcome: `Changed`.
+    Reinsert {
+        /// The row's new key.
+        #[serde(borrow, with = "serde_bytes")]
+        key: Bytes<'a>,
+        /// For overlays, which may apply the operations on each key at another time.
+        #[serde(skip)]
+        planned: PlannedRow,
+    },
+}
+
+/// The row that the planner of an operation has seen. It is not part of the operation's encoding or identity.
+#[derive(Clone, Debug, Default)]
+pub struct PlannedRow(pub Option<Row>);
+
+impl PartialEq for PlannedRow {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Op<'_> {
@@ -365,6 +386,7 @@ impl Op<'_> {
             | Self::Bits { key, .. }
             | Self::PutCollection { key, .. }
             | Self::Assemble { key, .. }
+            | Self::Reinsert { key, .. }
             | Self::ChangeFieldExpiry { key, .. }
             | Self::ChangeList { key, .. }
             | Self::ChangeSet { key, .. }

@@ -188,7 +188,7 @@ impl Overlay {
     pub fn release_rows(&mut self) {
         for entry in &mut self.entries {
             match std::mem::take(&mut entry.state) {
-                State::Written(Some(row)) if row.as_collection().is_some() => freeing::inline(|| drop(row)),
+                State::Written(Some(row)) if row.unpacked().is_some() => freeing::inline(|| drop(row)),
                 other => drop(other),
             }
         }

@@ -70,10 +70,10 @@ impl TableReplica {
     pub fn prefetch_fields<'f>(&self, key: &[u8], fields: impl IntoIterator<Item = &'f [u8]>) {
         let at = self.at(key);
         let shard = self.shard(at).read();
-        let collection = shard.get(at).and_then(Row::as_collection);
+        let collection = shard.get(at).and_then(Row::unpacked);
         let hash = match collection.map(|collection| &**collection) {
             Some(Collection::Hash(hash)) => Some(hash),
-            Some(Collection::Set(set)) => Some(set.as_fields()),
+            Some(Collection::Set(set)) => set.as_fields(),
             Some(Collection::SortedSet(set)) => set.as_fields(),
             _ => None,
         };

@@ -4,8 +4,11 @@
 //! after releasing the lock, and before-images and events need no copy. A changed row is a new `Row`.
 
 mod allocation;
+mod collection;
 mod expiry;
+mod string;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
@@ -13,12 +16,16 @@ use mnemon_derive::ThreadSafe;
 
 use crate::collection::Collection;
 use allocation::Allocation;
+pub(crate) use string::{IfShared, StringEdit};
+use string::{LARGE_BYTES, LargeString};
 
 /// The bytes that a row counts besides its key and value. Bounds and eviction depend on it, so all versions agree on it.
 const OVERHEAD: usize = 40;
 const EXPIRY_LEN: usize = 8;
 const HAS_EXPIRY: u8 = 1;
 const HAS_FIELD_EXPIRY: u8 = 2;
+/// The higher bits of the flags are the [`Packing`](crate::collection::packed::Packing) of the value, or zero.
+const PACKING_SHIFT: u32 = 2;
 /// The maximum read count that the eviction policy tracks per row.
 const HEAT_MAX: u8 = 3;
 
@@ -32,9 +39,11 @@ struct Header {
     hint_batch: AtomicU16,
 }
 
-#[inline]
-fn flags_of(collection: &Collection) -> u8 {
-    if collection.has_field_expiry() { HAS_FIELD_EXPIRY } else { 0 }
+/// A value outside the row's allocation, which the versions of the row share.
+#[derive(Clone)]
+enum Shared {
+    Collection(Arc<Collection>),
+    String(Arc<LargeString>),
 }
 
 /// `one == other`, inlined for short keys, which are the common case.
@@ -54,41 +63,43 @@ fn same_bytes(one: &[u8], other: &[u8]) -> bool {
 
 /// A row of a table: key bytes and value, with the commit clock of its last change.
 ///
-/// The payload is `[expiry: 8 bytes, when flagged] key [body]`. Most rows have no time to live and use no
+/// The payload is `[expiry: 8 bytes, when flagged] key [value, unless it is shared]`. Most rows have no time to live and use no
 /// space for it.
 #[derive(Clone, ThreadSafe)]
 pub struct Row(Allocation);
 
 /// The value of a row.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Value<'a> {
     /// A string of `db0`…`db15`, or the encoded record of a user's table.
     Bytes(&'a [u8]),
-    /// A hash of `db0`…`db15`, or the objects of a bag's key.
-    Collection(&'a Collection),
+    /// A collection of `db0`…`db15`, or the objects of a bag's key.
+    Collection(Cow<'a, Collection>),
 }
 
 impl Row {
     /// A row whose value is plain bytes. Keys are at most `u32::MAX` bytes long; front ends refuse longer ones.
     #[must_use]
     pub fn bytes(version: u64, expires_at: Option<u64>, key: &[u8], body: &[u8]) -> Self {
-        Self::build(version, expires_at, key, body, None)
+        if body.len() >= LARGE_BYTES {
+            return Self::sharing(version, expires_at, key, LargeString::share(body.to_vec()));
+        }
+        Self::build(version, expires_at, key, 0, body, None)
     }
 
-    /// A row whose value is a collection.
-    #[must_use]
-    pub fn collection(version: u64, expires_at: Option<u64>, key: &[u8], value: Arc<Collection>) -> Self {
-        Self::build(version, expires_at, key, &[], Some(value))
+    fn sharing(version: u64, expires_at: Option<u64>, key: &[u8], value: Shared) -> Self {
+        let flags = if let Shared::Collection(value) = &value { collection::flags_of(value) } else { 0 };
+        Self::build(version, expires_at, key, flags, &[], Some(value))
     }
 
     fn build(
         version: u64,
         expires_at: Option<u64>,
         key: &[u8],
-        body: &[u8],
-        collection: Option<Arc<Collection>>,
+        flags: u8,
+        inline_value: &[u8],
+        shared: Option<Shared>,
     ) -> Self {
-        let flags = collection.as_deref().map_or(0, flags_of);
         let header = Header {
             version,
             key_len: u32::try_from(key.len()).expect("front ends limit a key's length far below 4 GiB"),
@@ -97,14 +108,21 @@ impl Row {
             hint_batch: AtomicU16::new(0),
         };
         let expiry = expires_at.map(u64::to_le_bytes);
-        let parts = [expiry.as_ref().map_or(&[][..], |bytes| bytes), key, body];
-        Self(Allocation::new(header, collection, parts))
+        let parts = [expiry.as_ref().map_or(&[][..], |bytes| bytes), key, inline_value];
+        Self(Allocation::new(header, shared, parts))
     }
 
-    /// Returns a copy of the row with a new version and expiry.
+    /// Returns a copy of the row with a new version and expiry. It shares a large value.
     #[must_use]
     pub fn restamped(&self, version: u64, expires_at: Option<u64>) -> Self {
-        Self::build(version, expires_at, self.key(), self.body(), self.as_collection().cloned())
+        self.renamed(version, expires_at, self.key())
+    }
+
+    /// Like `restamped`, under another key.
+    #[must_use]
+    pub fn renamed(&self, version: u64, expires_at: Option<u64>, key: &[u8]) -> Self {
+        let flags = self.header().flags & !HAS_EXPIRY;
+        Self::build(version, expires_at, key, flags, self.inline_value(), self.0.shared().cloned())
     }
 
     /// Returns the row's address without dereferencing it.
@@ -140,27 +158,35 @@ impl Row {
         &self.0.payload()[start..start + self.header().key_len as usize]
     }
 
+    /// The bytes after the key: a short string, or a packed collection.
+    #[inline]
+    pub(crate) fn inline_value(&self) -> &[u8] {
+        &self.0.payload()[self.key_start() + self.header().key_len as usize..]
+    }
+
     /// The value's bytes; empty when the value is a collection.
     #[inline]
     #[must_use]
     pub fn body(&self) -> &[u8] {
-        &self.0.payload()[self.key_start() + self.header().key_len as usize..]
+        match self.0.shared() {
+            Some(Shared::String(string)) => string.bytes(),
+            _ if self.is_packed() => &[],
+            _ => self.inline_value(),
+        }
     }
 
     /// The value.
     #[inline]
     #[must_use]
     pub fn value(&self) -> Value<'_> {
-        match self.as_collection() {
-            Some(collection) => Value::Collection(collection),
-            None => Value::Bytes(self.body()),
-        }
+        self.as_collection().map_or_else(|| Value::Bytes(self.body()), Value::Collection)
     }
 
-    /// The collection, when the value is one.
+    /// The value's bytes, unless it is a collection.
+    #[inline]
     #[must_use]
-    pub fn as_collection(&self) -> Option<&Arc<Collection>> {
-        self.0.collection()
+    pub fn as_bytes(&self) -> Option<&[u8]> {
+        (!self.is_collection()).then(|| self.body())
     }
 
     /// When the row expires, in milliseconds since the epoch; `None`: never.
@@ -177,7 +203,7 @@ impl Row {
     /// Returns the row's memory use: its allocation plus, for a collection, an estimate for the elements.
     #[must_use]
     pub fn memory(&self) -> usize {
-        OVERHEAD + self.0.payload().len() + self.as_collection().map_or(0, |c| c.memory())
+        self.memory_with(Collection::memory)
     }
 
     /// Estimates the memory that a reference to this version retains while the row is edited. The versions of a
@@ -185,56 +211,43 @@ impl Row {
     #[must_use]
     pub fn unshared_memory(&self) -> usize {
         const PAGES_BYTES: usize = 16 << 10;
-        OVERHEAD + self.0.payload().len() + self.as_collection().map_or(0, |c| c.memory().min(PAGES_BYTES))
+        self.memory_with(|collection| collection.memory().min(PAGES_BYTES))
     }
 
-    /// Overwrites the value in place with one of the same length. Does nothing and returns `false` if the row
+    #[inline]
+    fn memory_with(&self, of_collection: impl FnOnce(&Collection) -> usize) -> usize {
+        let shared = match self.0.shared() {
+            None => 0,
+            Some(Shared::String(string)) => string.len(),
+            Some(Shared::Collection(collection)) => of_collection(collection),
+        };
+        OVERHEAD + self.0.payload().len() + shared
+    }
+
+    /// Overwrites a short string in place with one of the same length. Does nothing and returns `false` if the row
     /// is shared, so that no reader, snapshot or event sees it change.
     pub(crate) fn overwrite(&mut self, version: u64, body: &[u8]) -> bool {
-        if self.expires_at().is_some() || self.as_collection().is_some() || self.body().len() != body.len() {
-            return false;
-        }
-        self.alter(version, |own| own.copy_from_slice(body))
+        self.expires_at().is_none()
+            && self.inline_value().len() == body.len()
+            && self.alter(version, |own| own.copy_from_slice(body))
     }
 
-    /// Modifies the value's bytes in place. Does nothing and returns `false` if the row is shared.
+    /// Modifies a short string in place. Does nothing and returns `false` if the row is shared or has another value.
     pub(crate) fn alter(&mut self, version: u64, change: impl FnOnce(&mut [u8])) -> bool {
-        let start = self.key_start() + self.header().key_len as usize;
-        let Some(own) = self.0.unique() else { return false };
+        let (start, is_packed) = (self.key_start() + self.header().key_len as usize, self.is_packed());
+        let Some(own) = self.0.unique().filter(|own| own.shared.is_none() && !is_packed) else {
+            return false;
+        };
         own.header.version = version;
         change(&mut own.payload[start..]);
         true
     }
 
-    /// Modifies the collection in place if `is_wanted` accepts it, and also returns whether it is now empty.
-    /// Returns `change` unused if the row or the collection is shared, so that no reader, snapshot or event
-    /// sees it change.
-    pub(crate) fn change_collection<R, F>(
-        &mut self,
-        version: u64,
-        is_wanted: impl FnOnce(&Collection) -> bool,
-        change: F,
-    ) -> Result<(R, bool), F>
-    where
-        F: FnOnce(&mut Collection) -> R,
-    {
-        let Some(own) = self.0.unique() else { return Err(change) };
-        let collection = own.collection.and_then(Option::as_mut).and_then(Arc::get_mut);
-        let Some(collection) = collection.filter(|collection| is_wanted(collection)) else {
-            return Err(change);
-        };
-        own.header.version = version;
-        let result = change(collection);
-        own.header.flags = (own.header.flags & HAS_EXPIRY) | flags_of(collection);
-        Ok((result, collection.is_empty()))
-    }
-
-    /// Extracts the collection for modification. It is moved out if the row is not shared. Otherwise the
-    /// result shares its elements, so a snapshot's before-image costs one tree path and not the whole value.
-    pub(crate) fn into_collection(mut self) -> Option<Arc<Collection>> {
+    /// Extracts the shared value for modification. It is moved out if the row has no other owner.
+    fn into_shared(mut self) -> Option<Shared> {
         match self.0.unique() {
-            Some(own) => own.collection?.take(),
-            None => self.as_collection().cloned(),
+            Some(own) => own.shared?.take(),
+            None => self.0.shared().cloned(),
         }
     }
 
@@ -299,50 +312,6 @@ mod tests {
         drop(held);
         assert!(row.overwrite(9, b"more"));
         assert_eq!((row.key(), row.body(), row.version()), (&b"key"[..], &b"more"[..], 9));
-    }
-
-    #[test]
-    fn a_collection_is_changed_in_place_only_while_nobody_else_holds_it() {
-        let set = |value: &'static [u8]| {
-            move |collection: &mut Collection| match collection {
-                Collection::Hash(hash) => hash.insert(b"f", value),
-                _ => false,
-            }
-        };
-        let value = |row: &Row| match row.value() {
-            Value::Collection(Collection::Hash(hash)) => hash.get(b"f").map(<[u8]>::to_vec),
-            _ => None,
-        };
-        let hash = Arc::new(Collection::Hash(crate::collection::Hash::default()));
-        let mut row = Row::collection(7, None, b"key", hash);
-        assert!(matches!(row.change_collection(8, |_| true, set(b"one")), Ok((true, false))));
-        let held = row.clone();
-        assert!(row.change_collection(9, |_| true, set(b"two")).is_err());
-        drop(held);
-        let restamped = row.restamped(9, None);
-        assert!(row.change_collection(10, |_| true, set(b"two")).is_err(), "the collection is shared");
-        assert_eq!(
-            (value(&row), value(&restamped), row.version()),
-            (Some(b"one".to_vec()), Some(b"one".to_vec()), 8)
-        );
-        drop(restamped);
-        let refused = row.change_collection(10, |_| false, set(b"two")).is_err();
-        assert!(refused && row.version() == 8, "it is not the one that is wanted");
-        assert!(matches!(row.change_collection(10, |_| true, set(b"two")), Ok((false, false))));
-        assert_eq!((value(&row), row.version()), (Some(b"two".to_vec()), 10));
-    }
-
-    #[test]
-    fn the_last_of_many_threads_releases_the_collection() {
-        let hash = Arc::new(Collection::Hash(crate::collection::Hash::default()));
-        let rows = vec![Row::collection(7, Some(9), b"key", hash.clone()); 4];
-        std::thread::scope(|scope| {
-            for row in rows {
-                scope.spawn(move || assert!(vec![row; 1_000].iter().all(|row| row.key() == b"key")));
-            }
-        });
-        assert_eq!(Arc::strong_count(&hash), 1);
-        assert_eq!(Row::bytes(1, None, b"", b"").body(), b"");
     }
 
     #[test]

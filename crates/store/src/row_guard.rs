@@ -1,8 +1,6 @@
 //! An operation's view of one locked row. Every row change goes through this module, which keeps indexes,
 //! before-images, expiry, eviction, counters and events consistent with the rows.
 
-use std::sync::Arc;
-
 use parking_lot::RwLockWriteGuard;
 use smallvec::SmallVec;
 
@@ -16,7 +14,7 @@ use crate::key_event::naming::{self, Outline, Write};
 use crate::kind::Kind;
 use crate::large::{self, LargeRows};
 use crate::op::{Op, OpError, Outcome};
-use crate::row::Row;
+use crate::row::{IfShared, Row, StringEdit};
 use crate::row_slot::RowSlot;
 use crate::rows::HashedKey;
 use crate::shard::Shard;
@@ -43,9 +41,24 @@ pub(crate) struct CommitContext {
     pub(crate) swaps: u32,
     /// Values too large to be copied or freed under the locks.
     pub(crate) large: Option<Box<LargeRows>>,
+    /// Before an [`Op::Reinsert`], the result of the deletion that precedes it.
+    pub(crate) removed: Option<Option<Row>>,
 }
 
 impl CommitContext {
+    pub(crate) fn new(version: u64, now_ms: u64, keeping: Option<VersionRetention>) -> Self {
+        let (changes, report_all, swaps, large, removed) = Default::default();
+        Self { version, now_ms, keeping, changes, report_all, swaps, large, removed }
+    }
+
+    /// Prepares for an operation. `previous` is the outcome of the one directly before it, if that was on the same table.
+    #[inline]
+    pub(crate) fn follow(&mut self, op: &Op<'_>, previous: Option<&Result<Outcome, OpError>>) {
+        if let (Op::Reinsert { .. }, Some(Ok(Outcome::Removed(row)))) = (op.unnamed(), previous) {
+            self.removed = Some(row.clone());
+        }
+    }
+
     /// Whether an open snapshot may see a row of this version.
     fn is_seen(&self, version: u64) -> bool {
         self.keeping.is_some_and(|keeping| keeping.wants(version))
@@ -210,6 +223,29 @@ impl RowSlot for RowGuard<'_, '_> {
         result
     }
 
+    fn change_string(&mut self, len: usize, mut change: impl FnMut(&mut StringEdit<'_>)) {
+        let name = (self.context.version, self.at.key);
+        let in_place = self.row_in_place().filter(|row| row.body_len() >= len);
+        if in_place.is_some_and(|row| row.alter(name.0, |bytes| change(&mut StringEdit::of(bytes)))) {
+            return;
+        }
+        let can_edit =
+            |row: &Row| row.editable_len(IfShared::Copy) > 0 && !self.context.is_seen(row.version());
+        if self.needs_rows() || !self.row().is_some_and(can_edit) {
+            let old =
+                self.put(Row::with_changed_string(self.row().cloned(), name, len, IfShared::Copy, change));
+            return self.free(old);
+        }
+        let before = self.shard.bytes();
+        let new = Row::with_changed_string(self.shard.take(self.at), name, len, IfShared::Copy, change);
+        self.shard.put(self.at, new, self.context.keeping);
+        self.count(0, before);
+    }
+
+    fn removed_row(&mut self, _: Option<&Row>) -> Result<Option<Row>, OpError> {
+        self.context.removed.take().ok_or(OpError::Missing)
+    }
+
     fn change_in_place<R, F>(
         &mut self,
         is_wanted: impl FnOnce(&Collection) -> bool,
@@ -265,23 +301,21 @@ impl RowGuard<'_, '_> {
             Ok(result) => return result,
             Err(change) => change,
         };
-        let present = self.row().and_then(Row::as_collection);
-        let is_reported_whole = present.is_some_and(|present| !matches!(**present, Collection::Hash(_)));
-        let is_seen = self.row().is_some_and(|row| self.context.is_seen(row.version()));
-        let needs_old = is_seen || !self.indexes.is_empty() || (reports_rows && is_reported_whole);
-        let expires_at = self.row().and_then(Row::expires_at);
+        let needs_old = self.row().is_some_and(|row| {
+            let is_hash = || matches!(row.as_collection().as_deref(), Some(Collection::Hash(_)));
+            // A packed collection is copied in any case.
+            row.is_packed()
+                || self.context.is_seen(row.version())
+                || !self.indexes.is_empty()
+                || reports_rows && !is_hash()
+        });
         let before = self.shard.bytes();
         let old = if needs_old { self.row().cloned() } else { self.shard.take(self.at) };
         let existed = old.is_some();
         let kept = needs_old.then(|| old.clone()).flatten();
-        let mut collection = old.and_then(Row::into_collection).unwrap_or_else(|| Arc::new(empty()));
-        // This copies the collection only if the old row is still needed. Otherwise `into_collection` returned
-        // the only reference.
-        let value = Arc::make_mut(&mut collection);
-        let result = change(value);
-        let is_hash = matches!(value, Collection::Hash(_));
-        let new = (!value.is_empty())
-            .then(|| Row::collection(self.context.version, expires_at, self.at.key, collection));
+        let change = |value: &mut Collection| (change(value), matches!(value, Collection::Hash(_)));
+        let ((result, is_hash), new) =
+            Row::with_changed_collection(old, (self.context.version, self.at.key), empty, change);
         match &new {
             Some(row) => drop(self.shard.put(self.at, row.clone(), self.context.keeping)),
             None => drop(self.shard.remove(self.at, self.context.keeping, self.context.version)),
@@ -320,7 +354,7 @@ impl RowGuard<'_, '_> {
     /// Wakes the blocked consumers of a stream that was removed or replaced, because their groups are gone.
     #[inline]
     fn wake_consumers(&self, old: Option<&Row>) {
-        if old.and_then(Row::as_collection).is_some_and(|old| matches!(**old, Collection::Stream(_))) {
+        if old.and_then(Row::unpacked).is_some_and(|old| matches!(**old, Collection::Stream(_))) {
             self.wake();
         }
     }

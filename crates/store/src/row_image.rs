@@ -17,7 +17,7 @@ use crate::checkpoint::failed;
 use crate::collection::Collection;
 use crate::encoding;
 use crate::error::StoreError;
-use crate::row::{Row, Value};
+use crate::row::Row;
 
 #[derive(Serialize, Deserialize)]
 struct RowImage<'a> {
@@ -68,11 +68,7 @@ fn invalid(cause: String) -> StoreError {
 /// # Errors
 /// `Encoding`.
 pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-    let value = match (row.value(), row.as_collection()) {
-        (Value::Bytes(body), _) => ValueImage::Bytes(body),
-        (Value::Collection(_), Some(shared)) => ValueImage::Collection(shared.clone()),
-        (Value::Collection(collection), None) => ValueImage::Collection(Arc::new(collection.clone())),
-    };
+    let value = row.to_collection().map_or_else(|| ValueImage::Bytes(row.body()), ValueImage::Collection);
     let image = RowImage { version: row.version(), expires_at: row.expires_at(), key: row.key(), value };
     encoding::append(&image, out)
 }

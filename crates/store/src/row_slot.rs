@@ -6,8 +6,8 @@
 use crate::collection::Collection;
 use crate::event::{Cause, FieldChange};
 use crate::kind::Kind;
-use crate::op::{Expiry, Op};
-use crate::row::Row;
+use crate::op::{Expiry, Op, OpError};
+use crate::row::{Row, StringEdit};
 
 /// Mutable access to the row under one key, which may be absent.
 pub(crate) trait RowSlot {
@@ -77,11 +77,15 @@ pub(crate) trait RowSlot {
         }
     }
 
-    /// Modifies the value's bytes in place without changing its length. Does nothing and returns `false` if
-    /// that is not possible; the caller then writes the whole value.
-    fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
-        let version = self.version();
-        self.row_in_place().is_some_and(|row| row.alter(version, change))
+    /// Changes parts of the row's string, which is first created or padded with zeros to at least `len` bytes.
+    fn change_string(&mut self, len: usize, change: impl FnMut(&mut StringEdit<'_>));
+
+    /// The row for [`Op::Reinsert`], given the one that its planner has seen.
+    ///
+    /// # Errors
+    /// `Missing` if the operation does not follow a deletion.
+    fn removed_row(&mut self, planned: Option<&Row>) -> Result<Option<Row>, OpError> {
+        Ok(planned.cloned())
     }
 
     /// Writes a value of plain bytes.

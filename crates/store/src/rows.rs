@@ -191,8 +191,8 @@ impl Rows {
         }
     }
 
-    /// Returns the first rows of `span` without their positions, and the last position covered. A hashed map
-    /// returns at most `most` rows, in ascending order.
+    /// Returns the first rows of `span` without their positions, and the last position covered. A map in memory
+    /// returns at most `most` rows. Hashed rows are in ascending order.
     pub(crate) fn first(
         &self,
         span: Span<'_>,
@@ -204,8 +204,12 @@ impl Rows {
         }
         Ok(match self {
             Self::Hashed(rows) => first_hashed(rows, span, most.max(1)),
-            Self::Ordered(rows) => ordered_page(keyed_range(rows, span), span.reverse, |_, row| row.clone()),
-            Self::Index(rows) => ordered_page(index_range(rows, span), span.reverse, |_, row| row.clone()),
+            Self::Ordered(rows) => {
+                ordered_page(keyed_range(rows, span), span.reverse, most, |_, row| row.clone())
+            }
+            Self::Index(rows) => {
+                ordered_page(index_range(rows, span), span.reverse, most, |_, row| row.clone())
+            }
             Self::DiscOnly(rows) => {
                 let walked = rows.walk(span, most, ahead)?;
                 (walked.found.into_iter().map(|(_, row)| row).collect(), walked.stopped_at)
@@ -320,20 +324,22 @@ fn index_range<'a>(
 
 fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = Entry<'a>>, reverse: bool) -> ScanStep {
     let (found, stopped_at) =
-        ordered_page(range, reverse, |position, row| (Position::from(position), row.clone()));
+        ordered_page(range, reverse, PAGE_ROWS, |position, row| (Position::from(position), row.clone()));
     ScanStep { found, stopped_at }
 }
 
-/// Copies up to [`PAGE_ROWS`] entries. Also returns the last position if more may follow.
+/// Copies up to `most` entries, and no more than [`PAGE_ROWS`]. Also returns the last position if more may follow.
 fn ordered_page<'a, T>(
     range: impl DoubleEndedIterator<Item = Entry<'a>>,
     reverse: bool,
+    most: usize,
     copy: impl Fn(&[u8], &Row) -> T,
 ) -> (Vec<T>, Option<Position>) {
+    let most = most.clamp(1, PAGE_ROWS);
     // Cloning a row is an atomic operation, whose cache miss would not overlap with the next one.
     let range = range.inspect(|(_, row)| row.prefetch());
     let found: SmallVec<Entry<'a>, 16> =
-        if reverse { range.rev().take(PAGE_ROWS).collect() } else { range.take(PAGE_ROWS).collect() };
-    let stopped_at = found.get(PAGE_ROWS - 1).map(|(position, _)| Position::from(*position));
+        if reverse { range.rev().take(most).collect() } else { range.take(most).collect() };
+    let stopped_at = found.get(most - 1).map(|(position, _)| Position::from(*position));
     (found.iter().map(|(position, row)| copy(position, row)).collect(), stopped_at)
 }

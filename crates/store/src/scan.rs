@@ -33,7 +33,7 @@ pub struct Scan {
     from: Bound<Position>,
     to: Bound<Position>,
     reverse: bool,
-    /// The page size for hashed rows when no snapshot is used.
+    /// The size of the next page.
     most: usize,
     /// The shard being walked; `None` before the first page.
     shard: Option<usize>,
@@ -80,8 +80,8 @@ impl Scan {
         }
     }
 
-    /// Limits pages to `most` rows, for callers that need only a few. This makes pages of hashed rows cheaper
-    /// when no snapshot is used. Other pages keep their usual size.
+    /// Limits pages to `most` rows, for callers that need only a few. Pages of disk-only rows, and those that
+    /// need before-images, may be larger.
     #[must_use]
     pub fn at_most(self, most: usize) -> Self {
         Self { most, ..self }
@@ -180,7 +180,7 @@ impl Scan {
         ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
         match at {
-            Some(snapshot) => rows.page_at(self.span(), snapshot.clock(), ahead),
+            Some(snapshot) => rows.page_at(self.span(), snapshot.clock(), self.most, ahead),
             None => rows.page(self.span(), self.most, ahead),
         }
     }

@@ -31,7 +31,7 @@ pub(crate) struct Shard {
 
 /// Rows that were cleared, to be freed without a lock held.
 pub(crate) struct ClearedShard {
-    rows: Option<Rows>,
+    rows: Vec<Rows>,
     #[allow(dead_code, reason = "held only to be dropped later")]
     expiry: ExpiryQueue,
     bytes: usize,
@@ -40,14 +40,14 @@ pub(crate) struct ClearedShard {
 impl ClearedShard {
     /// Frees the rows that a commit has cleared, in the background if there are many.
     pub(crate) fn free(cleared: Vec<Self>) {
-        let rows = cleared.iter().filter_map(|shard| shard.rows.as_ref()).map(Rows::len).sum();
+        let rows = cleared.iter().flat_map(|shard| &shard.rows).map(Rows::len).sum();
         if freeing::is_large(rows) {
             let bytes = cleared.iter().map(|shard| shard.bytes).sum();
             freeing::free(cleared, bytes);
         }
     }
 
-    pub(crate) fn of_index(rows: Option<Rows>) -> Self {
+    pub(crate) fn of_index(rows: Vec<Rows>) -> Self {
         Self { rows, expiry: ExpiryQueue::default(), bytes: 0 }
     }
 }
@@ -213,7 +213,7 @@ impl Shard {
         }
     }
 
-    /// Takes a row out of the map so that its collection can be modified without copying it. The caller puts
+    /// Takes a row out of the map so that its value can be modified without copying it. The caller puts
     /// the changed row back under the same lock.
     pub(crate) fn take(&mut self, at: HashedKey<'_>) -> Option<Row> {
         let row = self.rows.rows.get(at)?.clone();

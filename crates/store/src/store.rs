@@ -400,15 +400,7 @@ impl Store {
             self.recent_clock.fetch_max(version, Ordering::SeqCst);
         }
         // `keeping` must be read after the clock has advanced; the `snapshot` module explains why.
-        CommitContext {
-            version,
-            now_ms,
-            keeping: self.snapshots.keeping(version),
-            changes: Vec::new(),
-            report_all: false,
-            swaps: 0,
-            large: None,
-        }
+        CommitContext::new(version, now_ms, self.snapshots.keeping(version))
     }
 
     /// Takes the lock that keeps events in commit order, if the commit has subscribers.

@@ -1,6 +1,6 @@
 //! Rows with their before-images: point and page reads of the current state or of a snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mnemon_disc::DiscError;
 
@@ -21,6 +21,8 @@ pub(crate) struct Versioned {
     pub(crate) last_key_change: u64,
     /// Recent deletions of hashed and disk-only rows.
     removals: Removals,
+    /// In the index of a bag in memory, the rows to which the entries lead, by key.
+    pub(crate) bags: Option<Box<Self>>,
 }
 
 /// One page of a scan, with its rows in scan order.
@@ -35,7 +37,26 @@ pub(crate) struct Page {
 impl Versioned {
     pub(crate) fn new(rows: Rows) -> Self {
         let (old_versions, removals) = Default::default();
-        Self { rows, old_versions, last_removal: 0, last_key_change: 0, removals }
+        Self { rows, old_versions, last_removal: 0, last_key_change: 0, removals, bags: None }
+    }
+
+    pub(crate) fn bags_mut(&mut self) -> &mut Self {
+        self.bags.get_or_insert_with(|| Box::new(Self::new(Rows::Ordered(BTreeSet::new()))))
+    }
+
+    /// Replaces the entries in a page of a bag's index with their rows as of `clock`.
+    fn resolve(&self, mut page: Page, clock: u64) -> Result<Page, DiscError> {
+        if let Some(bags) = &self.bags {
+            let rows =
+                page.rows.iter().map(|entry| bags.get_at(HashedKey { hash: 0, key: entry.key() }, clock));
+            page.rows = rows.filter_map(Result::transpose).collect::<Result<_, _>>()?;
+        }
+        Ok(page)
+    }
+
+    /// Bytes of before-images, estimated.
+    pub(crate) fn old_versions_bytes(&self) -> usize {
+        self.old_versions.bytes() + self.bags.as_ref().map_or(0, |bags| bags.old_versions.bytes())
     }
 
     /// Inserts a row. The previous row is kept for open snapshots that may see it.
@@ -80,19 +101,18 @@ impl Versioned {
         keeping: Option<VersionRetention>,
         version: u64,
         bytes: usize,
-    ) -> Option<Rows> {
+    ) -> Vec<Rows> {
+        let mut cleared = self.bags.as_mut().map(|bags| bags.clear(keeping, version, 0)).unwrap_or_default();
         let empty = self.rows.emptied();
         let rows = std::mem::replace(&mut self.rows, empty);
         self.last_removal = version;
         self.last_key_change = version;
         self.removals.record_clear(version);
         match keeping {
-            Some(keeping) => {
-                self.old_versions.keep_cleared(rows, keeping.until, bytes);
-                None
-            }
-            None => Some(rows),
+            Some(keeping) => self.old_versions.keep_cleared(rows, keeping.until, bytes),
+            None => cleared.push(rows),
         }
+        cleared
     }
 
     /// Records that any row may have been deleted up to this clock.
@@ -131,7 +151,7 @@ impl Versioned {
         }
     }
 
-    /// Returns the first page of current rows in the span, with at most `most` rows if they are hashed.
+    /// Returns the first page of current rows in the span. Rows in memory are limited to `most`.
     pub(crate) fn page(
         &self,
         span: Span<'_>,
@@ -139,20 +159,21 @@ impl Versioned {
         ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
         let (rows, stopped_at) = self.rows.first(span, most, ahead)?;
-        Ok(Page { rows, stopped_at, last_removal: self.last_removal })
+        self.resolve(Page { rows, stopped_at, last_removal: self.last_removal }, u64::MAX)
     }
 
-    /// Returns the first page of `span` as it was at `clock`.
+    /// Returns the first page of `span` as it was at `clock`. It may have more than `most` rows.
     pub(crate) fn page_at(
         &self,
         span: Span<'_>,
         clock: u64,
+        most: usize,
         ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
         if self.old_versions.is_empty() {
-            let mut page = self.page(span, PAGE_ROWS, ahead)?;
-            page.rows.retain(|row| row.version() <= clock);
-            return Ok(page);
+            let (mut rows, stopped_at) = self.rows.first(span, most.min(PAGE_ROWS), ahead)?;
+            rows.retain(|row| row.version() <= clock);
+            return self.resolve(Page { rows, stopped_at, last_removal: self.last_removal }, clock);
         }
         let present = self.rows.walk(span, ahead)?;
         let mut walks = self.old_versions.walk(span)?;
@@ -183,6 +204,6 @@ impl Versioned {
         if span.reverse {
             rows.reverse();
         }
-        Ok(Page { rows, stopped_at, last_removal: self.last_removal })
+        self.resolve(Page { rows, stopped_at, last_removal: self.last_removal }, clock)
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use mnemon_platform::{ByteQuota, ByteShare};
 use mnemon_store::event::FieldChange;
 use mnemon_store::{
-    Batch, Cause, Change, Collection, KeyEvent, KeyEvents, Replica, Reporting, Row, Sink, Synced, TableId,
+    Batch, Cause, Change, KeyEvent, KeyEvents, Replica, Reporting, Row, Sink, Synced, TableId,
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -141,7 +141,7 @@ impl Event {
 /// The memory that the rows of a change retain, if it has edited a bag. Its other objects are shared with the table.
 fn bag_edit_bytes(change: &Change) -> Option<usize> {
     let Change::Row { old: Some(old), new: Some(new), .. } = change else { return None };
-    let is_bag = matches!(**new.as_collection()?, Collection::Bag(_));
+    let is_bag = new.as_bag().is_some();
     is_bag.then(|| size_of::<Event>() + new.unshared_memory() + new.memory().abs_diff(old.memory()))
 }
 

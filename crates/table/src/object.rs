@@ -1,6 +1,6 @@
 //! The result of a table read: a record that references the row it was found in.
 
-use mnemon_store::{Collection, Row, Value};
+use mnemon_store::Row;
 use mnemon_term::{Record, RecordRef, TermRef};
 
 use crate::error::TableError;
@@ -86,15 +86,9 @@ impl Object {
 
 /// The records under one key: one in a set, or any number in a bag, in insertion order.
 pub(crate) fn objects(row: &Row) -> Vec<Object> {
-    match row.value() {
-        Value::Bytes(_) => vec![Object(Form::Row(row.clone()))],
-        Value::Collection(Collection::Bag(bag)) => bag
-            .iter()
-            .filter_map(|body| RecordRef::trusted(body).to_record().ok())
-            .map(|record| Object(Form::Own { record, version: row.version() }))
-            .collect(),
-        Value::Collection(_) => Vec::new(),
-    }
+    let mut all = Vec::new();
+    push_objects(row, &mut all, |_, _| true);
+    all
 }
 
 /// Appends the records under one key for which `is_wanted` holds, given a record and its version.
@@ -103,22 +97,19 @@ pub(crate) fn push_objects(
     found: &mut Vec<Object>,
     mut is_wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) {
-    match row.value() {
-        Value::Bytes(body) if is_wanted(RecordRef::trusted(body), row.version()) => {
-            found.push(Object(Form::Row(row.clone())))
-        }
-        Value::Bytes(_) => {}
-        Value::Collection(_) => {
-            found.extend(objects(row).into_iter().filter(|object| is_wanted(object.record(), row.version())))
-        }
+    if let Some(bag) = row.as_bag() {
+        let wanted = bag.iter().map(RecordRef::trusted).filter(|record| is_wanted(*record, row.version()));
+        found.extend(wanted.filter_map(|record| Some(Object::own(record.to_record().ok()?, row.version()))));
+    } else if row.as_bytes().is_some_and(|body| is_wanted(RecordRef::trusted(body), row.version())) {
+        found.push(Object(Form::Row(row.clone())));
     }
 }
 
 /// The first record under a key.
 #[inline]
 pub(crate) fn first_object(row: Row) -> Option<Object> {
-    match row.value() {
-        Value::Bytes(_) => Some(Object(Form::Row(row))),
-        Value::Collection(_) => objects(&row).into_iter().next(),
+    if !row.is_collection() {
+        return Some(Object(Form::Row(row)));
     }
+    Some(Object::own(RecordRef::trusted(row.records().next()?).to_record().ok()?, row.version()))
 }

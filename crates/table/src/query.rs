@@ -41,7 +41,7 @@ pub(crate) use plan::{Planner, Route};
 pub(crate) use sort::Position;
 #[doc(hidden)]
 pub use sort::{Sort, SortKey};
-pub(crate) use span::{MAX_SPANS, Spans};
+pub(crate) use span::Spans;
 pub use synonyms::Synonyms;
 
 use std::borrow::Cow;

@@ -51,10 +51,7 @@ impl Rekeying {
             }
             _ => {}
         }
-        let row = match row.as_collection() {
-            Some(bag) => Row::collection(row.version(), row.expires_at(), &bytes, bag.clone()),
-            None => Row::bytes(row.version(), row.expires_at(), &bytes, row.body()),
-        };
+        let row = row.renamed(row.version(), row.expires_at(), &bytes);
         if self.target.has_disc_only_replica() {
             self.target.check_row_lengths(&row)?;
         }

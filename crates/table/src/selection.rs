@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::{IndexId, Row, StoreError, Value};
+use mnemon_store::{IndexId, Row, StoreError};
 use mnemon_term::{RecordRef, Term};
 
 use crate::RecordScan;
@@ -14,7 +14,7 @@ use crate::local::LocalTable;
 use crate::local::found::Output;
 use crate::local::reading::{collect, find, spans_in};
 use crate::local::view::View;
-use crate::object::{Object, objects};
+use crate::object::Object;
 use crate::query::{Position, Query, Route, Sort};
 use crate::router::remote::{Read, Reply};
 use crate::schema::Schema;
@@ -95,10 +95,7 @@ pub(crate) fn route(table: &LocalTable, query: &Query) -> Result<Route, TableErr
 pub(crate) fn retain_rows(table: &LocalTable, query: &Query, rows: &mut Vec<Row>) -> Result<(), TableError> {
     let selection = Selection::new(table, query)?;
     let matches = selection.matcher();
-    rows.retain(|row| match row.value() {
-        Value::Bytes(body) => matches(RecordRef::trusted(body), row.version()),
-        Value::Collection(_) => objects(row).iter().any(|object| matches(object.record(), row.version())),
-    });
+    rows.retain(|row| row.records().any(|body| matches(RecordRef::trusted(body), row.version())));
     selection.check_attributes()
 }
 

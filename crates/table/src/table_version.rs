@@ -239,6 +239,18 @@ impl TableVersion {
         }
     }
 
+    /// Whether commits to this table may have the operations of format level 19.
+    #[must_use]
+    pub fn has_newest_ops(&self) -> bool {
+        self.router.has_level(FormatLevel::SAFE_DEFAULTS)
+    }
+
+    /// Whether a commit may move a row to another key with [`Op::Reinsert`]. Both keys are then in one replica.
+    #[must_use]
+    pub fn can_reinsert(&self) -> bool {
+        self.here().is_some() && !self.schema().is_eventual() && self.has_newest_ops()
+    }
+
     /// The table's name.
     #[must_use]
     pub fn name(&self) -> String {

@@ -11,10 +11,14 @@ pub(crate) fn same_row(one: &Row, other: &Row) -> bool {
         && match (one.value(), other.value()) {
             (Value::Bytes(one), Value::Bytes(other)) => one == other,
             // Hash equality ignores field order, which readers can observe.
-            (Value::Collection(Collection::Hash(one)), Value::Collection(Collection::Hash(other))) => {
+            (Value::Collection(ref one), Value::Collection(ref other))
+                if let (Collection::Hash(one), Collection::Hash(other)) = (&**one, &**other) =>
+            {
                 one == other && one.iter().eq(other.iter())
             }
-            (Value::Collection(Collection::Set(one)), Value::Collection(Collection::Set(other))) => {
+            (Value::Collection(ref one), Value::Collection(ref other))
+                if let (Collection::Set(one), Collection::Set(other)) = (&**one, &**other) =>
+            {
                 one.iter().eq(other.iter())
             }
             (Value::Collection(one), Value::Collection(other)) => one == other,
@@ -82,7 +86,7 @@ pub(crate) fn row_text(row: &Row) -> String {
     let expiry = row.expires_at().map_or(String::new(), |at_ms| format!(" until {at_ms}"));
     let value = match row.value() {
         Value::Bytes(body) => bytes_text(body),
-        Value::Collection(Collection::Bag(bag)) => {
+        _ if let Some(bag) = row.as_bag() => {
             let objects: Vec<String> = bag.iter().map(bytes_text).collect();
             format!("[{}]", objects.join(", "))
         }

@@ -9,6 +9,7 @@
 //!   its rows.
 //! - [`History`] records the reads and writes of concurrent transactions; [`serializability::check`] verifies
 //!   that they are equivalent to a serial execution.
+//! - [`command_samples`] has an everyday use of each Redis command.
 //! - [`conformance`] defines the conformance suite.
 //! - [`formats`] pins the bytes of messages, and [`unpack_fixture`] copies a released version's data directory.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
@@ -20,6 +21,7 @@
 //!
 //! For tests only: a failed check panics with a description.
 
+pub mod command_samples;
 pub mod conformance;
 mod difference;
 mod fence;

@@ -13,7 +13,6 @@ use mnemon_term::{Record, RecordRef};
 use tokio::runtime::Handle;
 
 use super::{EXPIRES_AT, TextFormat, database, field, formula, put_json};
-use crate::entry::bodies;
 use crate::error::BackupError;
 
 /// How long an export may hold its snapshot. A long limit is safe, because the store limits the memory that
@@ -166,7 +165,7 @@ impl<W: Write> TextWriter<W> {
             let expiry = expiry.filter(|_| !options.omits_expiry);
             let value =
                 is_database.then(|| database::record_of(row)).transpose().map_err(TableError::from)?;
-            let own = (!*is_database).then(|| bodies(row).map(RecordRef::trusted));
+            let own = (!*is_database).then(|| row.records().map(RecordRef::trusted));
             for record in value.iter().map(Record::as_ref).chain(own.into_iter().flatten()) {
                 line.clear();
                 match options.format {

@@ -248,13 +248,13 @@ fn values(table: &Table) -> Vec<String> {
     table
         .scan_each(State::Present, 0, &mut |row| {
             let value = match row.value() {
-                Value::Collection(Collection::Hash(hash)) => {
+                Value::Collection(ref value) if let Collection::Hash(hash) = &**value => {
                     let mut fields: Vec<_> =
                         hash.iter().map(|of| (of.field().to_vec(), of.value().to_vec())).collect();
                     fields.sort();
                     format!("{fields:?}")
                 }
-                Value::Collection(Collection::Set(set)) => {
+                Value::Collection(ref value) if let Collection::Set(set) = &**value => {
                     let mut members: Vec<_> = set.iter().collect();
                     members.sort();
                     format!("set {members:?}")
@@ -288,11 +288,12 @@ async fn database_round_trip(entries: &[(Vec<u8>, Stored, Option<u64>)]) {
                 for (ms, value) in entries {
                     stream.push(StreamId { ms: (*ms).into(), sequence: 7 }, &[b"f", value]);
                 }
-                let (last, mut group) = (stream.facts().last, Group::default());
+                let last = stream.facts().last;
+                let mut group = Group::after(last);
                 if entries.len() % 2 == 1 {
                     let consumer = group.touch_consumer(b"w\xFF", 5);
-                    group.pending.insert(last, Pending { consumer, given_ms: 4, count: 2 });
-                    stream.put_group(b"workers", Group { last, ..group });
+                    group.put_pending(last, Pending { consumer, given_ms: 4, count: 2 });
+                    stream.put_group(b"workers", group);
                 }
                 if entries.len() % 3 == 1 {
                     stream.remove(last);

@@ -133,6 +133,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "table",
             "store",
             "term",
+            "testkit",
             "tls",
         ],
     ),

@@ -44,7 +44,7 @@ impl Merging<'_> {
         let lost = |Element { name, timestamp, .. }: &Element<'_>| {
             let own = self.written(name);
             is_lost(own, *timestamp)
-                .then(|| LostWrite::new(Some(name), value_of(self.row.as_ref(), name), own))
+                .then(|| LostWrite::new(Some(name), value_of(self.row.as_ref(), name).as_deref(), own))
         };
         whole
             .map(|_| LostWrite::new(None, body, self.parts.whole))

@@ -53,7 +53,7 @@ impl EventualReplica {
             }
             Some(KeyTimestamps::Parts(_)) => false,
         };
-        let is_live_and_plain = |row: Row| row.as_collection().is_none() && !row.is_expired(now_ms);
+        let is_live_and_plain = |row: Row| !row.is_collection() && !row.is_expired(now_ms);
         if !replaces
             || timestamp <= table.horizon.until()
             || !table.fits(body)

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::{budget, codec};
+use crate::budget;
 
 /// One change of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ fn events<T: DeserializeOwned>(
 ) -> Vec<Result<Event<T>, Error>> {
     match change {
         mnemon_table::Event::Row { clock, cause, old, new } => {
-            let is_bag = [&old, &new].into_iter().flatten().any(|row| row.as_collection().is_some());
+            let is_bag = [&old, &new].into_iter().flatten().any(|row| row.is_collection());
             if is_bag {
                 bag_events(table, clock, cause, old.as_ref(), new.as_ref())
             } else {
@@ -190,7 +190,7 @@ fn bag_events<T: DeserializeOwned>(
     new: Option<&Row>,
 ) -> Vec<Result<Event<T>, Error>> {
     let objects = |row: Option<&Row>| -> Vec<Box<[u8]>> {
-        row.into_iter().flat_map(codec::bodies).map(Box::from).collect()
+        row.into_iter().flat_map(Row::records).map(Box::from).collect()
     };
     let (old_version, new_version) = (old.map_or(0, Row::version), new.map_or(0, Row::version));
     let (old, new) = (objects(old), objects(new));

@@ -55,7 +55,7 @@ pub(super) fn getbit<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     }
     Plan::on_database(Op::Get { key: bytes(args, 1) }, |_, args, outcome| match string(outcome) {
         Ok(Some(row)) => match offset(arg(args, 2), None) {
-            Ok(offset) => Answer::Int(one_bit(offset).read(row.body())),
+            Ok(offset) => Answer::Int(one_bit(offset).read_from(Some(&row))),
             Err(refusal) => refusal,
         },
         Ok(None) => Answer::ZERO,
@@ -66,7 +66,7 @@ pub(super) fn getbit<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 /// Extracts the string row from the outcome of a read; `None` if the key does not exist.
 fn string(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
     match outcome {
-        Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => Err(error_reply::WRONG_TYPE),
+        Ok(Outcome::Row(Some(row))) if row.is_collection() => Err(error_reply::WRONG_TYPE),
         Ok(Outcome::Row(row)) => Ok(row),
         Ok(_) => Ok(None),
         Err(error) => Err(error_reply::from_string_error(error)),
@@ -99,12 +99,17 @@ impl Combine {
             combined.iter_mut().for_each(|byte| *byte = !*byte);
         }
         for body in rest {
-            let padded = body.iter().copied().chain(std::iter::repeat(0));
-            combined.iter_mut().zip(padded).for_each(|(byte, other)| match self {
-                Self::And => *byte &= other,
-                Self::Or => *byte |= other,
-                Self::Xor | Self::Not => *byte ^= other,
-            });
+            let (common, rest) = combined.split_at_mut(body.len());
+            // Separate loops without a branch are vectorized.
+            let pairs = common.iter_mut().zip(*body);
+            match self {
+                Self::And => pairs.for_each(|(byte, other)| *byte &= other),
+                Self::Or => pairs.for_each(|(byte, other)| *byte |= other),
+                Self::Xor | Self::Not => pairs.for_each(|(byte, other)| *byte ^= other),
+            }
+            if self == Self::And {
+                rest.fill(0);
+            }
         }
         combined
     }
@@ -122,7 +127,7 @@ pub(super) fn bitop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 }
 
 fn decide_bitop<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
-    if rows.iter().flatten().any(|row| row.as_collection().is_some()) {
+    if rows.iter().flatten().any(|row| row.is_collection()) {
         return Decision::Answered(error_reply::WRONG_TYPE);
     }
     let bodies: Vec<&[u8]> = rows.iter().map(|row| row.as_ref().map(Row::body).unwrap_or_default()).collect();

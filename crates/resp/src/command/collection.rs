@@ -1,5 +1,6 @@
 //! Code shared by the list, set, sorted set and hash commands: typed collection reads and option parsing.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::collection::CollectionType;
@@ -18,12 +19,8 @@ const NOT_POSITIVE: Answer = Answer::error("ERR value is out of range, must be p
 ///
 /// # Errors
 /// Returns `WRONGTYPE` if the value has another type.
-pub(super) fn of_row<T: CollectionType>(row: Option<&Row>) -> Result<Option<&T>, Answer> {
-    let Some(row) = row else { return Ok(None) };
-    match row.as_collection().and_then(|collection| T::of(collection)) {
-        Some(collection) => Ok(Some(collection)),
-        None => Err(error_reply::WRONG_TYPE),
-    }
+pub(super) fn of_row<T: CollectionType>(row: Option<&Row>) -> Result<Option<Cow<'_, T>>, Answer> {
+    row.map(|row| T::of_row(row).ok_or(error_reply::WRONG_TYPE)).transpose()
 }
 
 /// Reads the collection at a key and computes the reply from it.
@@ -31,7 +28,12 @@ pub(super) fn read<T: CollectionType>(
     key: &[u8],
     answer: impl FnOnce(Option<&T>) -> Answer + Send + 'static,
 ) -> Plan<'_> {
-    Plan::Read(key, Box::new(move |row| of_row(row.as_ref()).map_or_else(|refusal| refusal, answer)))
+    Plan::Read(
+        key,
+        Box::new(move |row| {
+            of_row(row.as_ref()).map_or_else(|refusal| refusal, |found| answer(found.as_deref()))
+        }),
+    )
 }
 
 /// Reads the collection at a key and replies with the elements that `part` selects. The reply refers to the
@@ -43,7 +45,7 @@ pub(super) fn read_shared<T: CollectionType>(
 ) -> Plan<'_> {
     Plan::Read(
         key,
-        Box::new(move |row| match of_row(row.as_ref()).map(|collection| collection.map(part)) {
+        Box::new(move |row| match of_row(row.as_ref()).map(|collection| collection.as_deref().map(part)) {
             Err(refusal) => refusal,
             Ok(part) => match (row, part) {
                 (Some(row), Some(part)) => Answer::Elements(row, part),

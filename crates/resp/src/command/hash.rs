@@ -4,8 +4,10 @@ pub(in crate::command) mod compound;
 pub(in crate::command) mod expiry;
 pub(in crate::command) mod part;
 
-use mnemon_store::collection::Hash;
-use mnemon_store::{Collection, Op, OpError, Outcome, Row, Value, When, decimal};
+use std::borrow::Cow;
+
+use mnemon_store::collection::{CollectionType as _, Hash};
+use mnemon_store::{Op, OpError, Outcome, Row, When, decimal};
 use mnemon_table::Table;
 
 use crate::answer::{Answer, HashPart};
@@ -29,17 +31,14 @@ fn found(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
     }
 }
 
-pub(super) fn hash(row: &Row) -> Option<&Hash> {
-    match row.value() {
-        Value::Collection(Collection::Hash(hash)) => Some(hash),
-        _ => None,
-    }
+pub(super) fn hash(row: &Row) -> Option<Cow<'_, Hash>> {
+    Hash::of_row(row)
 }
 
 /// Computes the reply from the hash that was read. `of` receives `None` if there is no row.
 pub(super) fn about(outcome: Result<Outcome, OpError>, of: impl FnOnce(Option<&Hash>) -> Answer) -> Answer {
     match found(outcome) {
-        Ok(row) => of(row.as_ref().and_then(hash)),
+        Ok(row) => of(row.as_ref().and_then(hash).as_deref()),
         Err(refusal) => refusal,
     }
 }

@@ -33,7 +33,7 @@ const NOT_A_SKETCH: Answer = Answer::error("WRONGTYPE Key is not a valid HyperLo
 const CORRUPT: Answer = Answer::error("INVALIDOBJ Corrupted HLL object detected");
 
 fn encoded(row: &Row) -> Result<Encoded<'_>, Answer> {
-    if row.as_collection().is_some() {
+    if row.is_collection() {
         return Err(error_reply::WRONG_TYPE);
     }
     Encoded::parse(row.body()).ok_or(NOT_A_SKETCH)
@@ -107,12 +107,11 @@ pub(super) fn pfcount<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 }
 
 fn count(rows: &[Option<Row>]) -> Result<i64, Answer> {
-    if let [Some(row)] = rows
-        && let Some(count) = encoded(row)?.cached_count()
-    {
-        return Ok(count);
+    let estimate = || Ok(estimate::cardinality(&union_of(rows)?.histogram()));
+    match rows {
+        [Some(row)] => encoded(row)?.cached_count().map_or_else(|| row.memoized(estimate), Ok),
+        _ => estimate(),
     }
-    Ok(estimate::cardinality(&union_of(rows)?.histogram()))
 }
 
 /// `PFMERGE destkey [sourcekey ...]`

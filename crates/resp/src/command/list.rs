@@ -203,18 +203,9 @@ impl Search {
             |count: u64| if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) };
         let passed = usize::try_from(self.rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
         let wanted = self.count.map_or(1, limit);
-        let looked_at = limit(self.longest).min(list.len());
-        let is_match = |element: &[u8]| element == self.element;
-        let places: Vec<usize> = if self.rank > 0 {
-            let matches = list.iter().take(looked_at).enumerate().filter(|(_, element)| is_match(element));
-            matches.skip(passed).take(wanted).map(|(place, _)| place).collect()
-        } else {
-            let from = list.len() - looked_at;
-            let elements = list.range(from..list.len()).enumerate().filter(|(_, element)| is_match(element));
-            let matches: Vec<usize> = elements.map(|(place, _)| from + place).collect();
-            matches.into_iter().rev().skip(passed).take(wanted).collect()
-        };
-        places.into_iter().map(|place| i64::try_from(place).unwrap_or(i64::MAX)).collect()
+        let end = if self.rank > 0 { End::First } else { End::Last };
+        let places = list.find(end, limit(self.longest), &self.element).skip(passed).take(wanted);
+        places.map(|place| i64::try_from(place).unwrap_or(i64::MAX)).collect()
     }
 }
 

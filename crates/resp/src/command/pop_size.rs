@@ -76,7 +76,7 @@ fn row(host: &Host, database: usize, key: &[u8]) -> Option<Row> {
 pub(crate) fn popped_bytes(host: &Host, command: &Command, args: Args<'_>, database: usize) -> usize {
     let Some(pop) = Pop::of(command, args) else { return 0 };
     let first = command.key_indexes(args).find_map(|index| row(host, database, arg(args, index)));
-    first.as_ref().and_then(Row::as_collection).map_or(0, |value| pop.reply_bytes(value))
+    first.as_ref().and_then(Row::as_collection).map_or(0, |value| pop.reply_bytes(&value))
 }
 
 /// Whether a command pops more than `bytes`, or has a key with a longer string, judging by the rows on this node.
@@ -87,7 +87,7 @@ pub(crate) fn may_return_more(
     bytes: usize,
 ) -> bool {
     let mut rows = command.key_indexes(args).filter_map(|index| row(host, database, arg(args, index)));
-    rows.any(|row| row.as_collection().is_none() && row.body().len() > bytes)
+    rows.any(|row| !row.is_collection() && row.body().len() > bytes)
         || popped_bytes(host, command, args, database) > bytes
 }
 

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_store::{Collection, Row, Value};
+use mnemon_store::{Row, Value};
 use mnemon_table::schema::{AccessMode, Attribute, AttributeType};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, RecordRef, Term, TermRef, json};
@@ -187,12 +187,7 @@ pub(super) fn replies(table: &Table, row: &Row, out: &mut Vec<Reply>) -> Result<
 }
 
 fn records(row: &Row) -> impl Iterator<Item = RecordRef<'_>> {
-    let (single, bag) = match row.value() {
-        Value::Bytes(body) => (Some(RecordRef::trusted(body)), None),
-        Value::Collection(Collection::Bag(bag)) => (None, Some(bag.iter().map(RecordRef::trusted))),
-        Value::Collection(_) => (None, None),
-    };
-    single.into_iter().chain(bag.into_iter().flatten())
+    row.records().map(RecordRef::trusted)
 }
 
 /// Formats a record of `table` as a JSON object.

@@ -8,7 +8,7 @@ use mnemon_store::{Op, Outcome, Row};
 
 use super::collection::{finish_int, number, of_row, parse_pop_count, read, read_shared, refused};
 use super::random_elements::RandomCount;
-use super::scan::{page, scan};
+use super::scan::{page, page_reply, scan};
 use crate::answer::{Answer, Elements};
 use crate::command::argument::{arg, bytes};
 use crate::command::plan::{Context, Decision, Plan};
@@ -55,7 +55,7 @@ pub(super) fn smismember<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
             Ok(set) => set,
             Err(refusal) => return refusal,
         };
-        let has = |member: &[u8]| set.is_some_and(|set| set.contains(member));
+        let has = |member: &[u8]| set.as_ref().is_some_and(|set| set.contains(member));
         Reply::Array(args.skip(2).iter().map(|member| Reply::Int(has(member).into())).collect()).into()
     })
 }
@@ -102,8 +102,8 @@ pub(super) fn srandmember<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a>
             Ok(places) => places,
             Err(refusal) => return refusal,
         };
-        let members = places.iter().filter_map(|place| set?.as_fields().nth(*place));
-        let mut members = members.map(|member| Reply::bulk(member.field()));
+        let members = places.iter().filter_map(|place| set?.nth(*place));
+        let mut members = members.map(|member| Reply::Bulk(member.into()));
         match draw.count {
             None => members.next().unwrap_or(Reply::Null).into(),
             Some(_) => Reply::Array(members.collect()).into(),
@@ -113,7 +113,12 @@ pub(super) fn srandmember<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a>
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(super) fn sscan<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    scan(args, |scan, set: &Set| page(scan, set.as_fields(), |member| vec![Reply::bulk(member.field())]))
+    scan(args, |scan, set: &Set| match set.as_fields() {
+        Some(fields) => page(scan, fields, |member| vec![Reply::bulk(member.field())]),
+        None => {
+            page_reply(0, set.iter().filter(|member| scan.matches_name(member)).map(Reply::bulk).collect())
+        }
+    })
 }
 
 /// `SMOVE source destination member`

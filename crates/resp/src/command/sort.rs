@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use mnemon_store::collection::{End, Hash, List};
@@ -92,12 +93,11 @@ pub(super) fn store_key_index(args: Args<'_>) -> Option<usize> {
     store.filter(|place| *place < args.len())
 }
 
-/// The part of `elements` that `LIMIT` asks for.
-fn limited<T>(elements: Vec<T>, limit: Option<(i64, i64)>) -> Vec<T> {
-    let Some((start, count)) = limit else { return elements };
-    let start = usize::try_from(start).unwrap_or(0);
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    elements.into_iter().skip(start).take(count).collect()
+/// The positions among `len` elements that `LIMIT` asks for.
+fn limited(len: usize, limit: Option<(i64, i64)>) -> Range<usize> {
+    let (start, count) = limit.unwrap_or((0, -1));
+    let start = usize::try_from(start).unwrap_or(0).min(len);
+    start..start.saturating_add(usize::try_from(count).unwrap_or(usize::MAX)).min(len)
 }
 
 /// Looks up a pattern for an element. `prefix*suffix` names a key, and a trailing `->field` names a hash
@@ -119,9 +119,10 @@ fn lookup_pattern(
         None => (behind, None),
     };
     let row = workspace.read(&[prefix, element, suffix].concat())?;
+    let hash = of_row::<Hash>(row.as_ref()).ok().flatten();
     let value = match (&row, field) {
-        (Some(row), Some(field)) => of_row::<Hash>(Some(row)).ok().flatten().and_then(|hash| hash.get(field)),
-        (Some(row), None) if row.as_collection().is_none() => Some(row.body()),
+        (_, Some(field)) => hash.as_ref().and_then(|hash| hash.get(field)),
+        (Some(row), None) if !row.is_collection() => Some(row.body()),
         _ => None,
     };
     // Every element may name the same large value.
@@ -149,15 +150,14 @@ enum SortKeys {
     Texts(Vec<Option<Vec<u8>>>),
 }
 
-/// The elements under the key, and whether they have an order.
-fn elements_of(row: Option<&Row>) -> Result<(Vec<Vec<u8>>, bool), Answer> {
-    let Some(row) = row else { return Ok((Vec::new(), true)) };
-    Ok(match row.as_collection().map(|collection| &**collection) {
-        Some(Collection::List(list)) => (list.iter().map(<[u8]>::to_vec).collect(), true),
-        Some(Collection::Set(set)) => (set.iter().map(<[u8]>::to_vec).collect(), false),
-        Some(Collection::SortedSet(set)) => (set.iter().map(|(member, _)| member.to_vec()).collect(), true),
-        _ => return Err(error_reply::WRONG_TYPE),
-    })
+/// The elements at some positions of a list, set or sorted set.
+fn elements_at(collection: &Collection, places: Range<usize>) -> Vec<Vec<u8>> {
+    match collection {
+        Collection::List(list) => list.range(places).map(<[u8]>::to_vec).collect(),
+        Collection::Set(set) => set.iter().take(places.end).skip(places.start).map(Cow::into_owned).collect(),
+        Collection::SortedSet(set) => set.range(places).map(|(member, _)| member.to_vec()).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// `SORT key [BY pattern] [LIMIT start count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`, `SORT_RO` without `STORE`
@@ -168,18 +168,30 @@ pub(super) fn sort(workspace: &mut Workspace<'_>, args: Args<'_>) -> Answer {
 fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answer> {
     let mut options = Options::of(args)?;
     let row = workspace.read(arg(args, 1))?;
-    // The elements, and their sort keys.
-    let copy_bytes = |of: &Arc<Collection>| 2 * (of.memory() + of.len() * COPY_BYTES);
-    let reservation = workspace.reserve(row.as_ref().and_then(Row::as_collection).map_or(0, copy_bytes))?;
-    let (elements, has_order) = elements_of(row.as_ref())?;
-    if elements.len() > MAX_INLINE_ELEMENTS && !workspace.may_take_long() {
-        return Ok(Answer::NULL);
-    }
+    let no_list = || Cow::Owned(Collection::List(List::default()));
+    let collection = row.as_ref().map_or_else(|| Some(no_list()), Row::as_collection);
+    let (collection, has_order) = match collection.as_deref() {
+        Some(ordered @ (Collection::List(_) | Collection::SortedSet(_))) => (ordered, true),
+        Some(set @ Collection::Set(_)) => (set, false),
+        _ => return Err(error_reply::WRONG_TYPE),
+    };
     let mut keeps_order = options.by.is_some_and(|by| !by.contains(&b'*'));
     if keeps_order && !has_order && (options.store.is_some() || workspace.is_script) {
         // Written data must not depend on the iteration order of a set.
         (keeps_order, options.by_text, options.by) = (false, true, None);
     }
+    // Without sorting, only the elements within the limit are read.
+    let len = collection.len();
+    let mut read = limited(len, options.limit.take_if(|_| keeps_order));
+    if keeps_order && has_order && options.descending {
+        read = len - read.end..len - read.start;
+    }
+    if read.len() > MAX_INLINE_ELEMENTS && !workspace.may_take_long() {
+        return Ok(Answer::NULL);
+    }
+    // The elements, and their sort keys.
+    let reservation = workspace.reserve(2 * read.len() * (collection.memory() / len.max(1) + COPY_BYTES))?;
+    let elements = elements_at(collection, read);
     let by = options.by.filter(|_| !keeps_order);
     let mut values = |element: &Vec<u8>| match by {
         Some(by) => lookup_pattern(workspace, by, element),
@@ -208,8 +220,8 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     }
     drop(reservation);
     let mut found = Vec::new();
-    for place in limited(places, options.limit) {
-        let element = &elements[place];
+    for place in &places[limited(places.len(), options.limit)] {
+        let element = &elements[*place];
         if options.gets.is_empty() {
             found.push(Some(Cow::Borrowed(element)));
         }

@@ -187,8 +187,7 @@ fn range<'a>(args: Args<'a>, reversed: bool) -> Plan<'a> {
         let entries: Vec<Reply> = if reversed {
             let (first, behind) =
                 (stream.place(from), to.next().map_or(stream.len(), |next| stream.place(next)));
-            let places = (first..behind.max(first)).rev().take(count);
-            places.filter_map(|place| stream.nth(place)).map(|entry| entry_reply(&entry)).collect()
+            stream.at(first..behind).rev().take(count).map(|entry| entry_reply(&entry)).collect()
         } else {
             stream.range(from..=to).take(count).map(|entry| entry_reply(&entry)).collect()
         };
@@ -261,7 +260,7 @@ fn new_metadata(args: Args<'_>, row: Option<&Row>) -> Result<StreamMetadata, Ans
         return Err(Answer::error(text));
     }
     let stream = of_row::<Stream>(row)?.ok_or(Answer::error("ERR no such key"))?;
-    if last_entry(stream).is_some_and(|entry| last < entry.id()) {
+    if last_entry(&stream).is_some_and(|entry| last < entry.id()) {
         return Err(Answer::error(
             "ERR The ID specified in XSETID is smaller than the target stream top item",
         ));

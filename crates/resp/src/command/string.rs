@@ -21,7 +21,7 @@ fn put<'a>(args: Args<'a>, value: usize, expiry: Expiry, when: When, over_bytes_
 #[inline]
 fn body(row: Option<Row>) -> Answer {
     match row {
-        Some(row) if row.as_collection().is_none() => Answer::Body(row),
+        Some(row) if !row.is_collection() => Answer::Body(row),
         Some(_) => error_reply::WRONG_TYPE,
         None => Answer::NULL,
     }
@@ -43,8 +43,8 @@ fn finish_get(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
 /// `STRLEN key`
 pub(super) fn strlen<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(Op::Get { key: bytes(args, 1) }, |_, _, outcome| match outcome {
-        Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => error_reply::WRONG_TYPE,
-        Ok(Outcome::Row(Some(row))) => Answer::Int(i64::try_from(row.body().len()).unwrap_or(i64::MAX)),
+        Ok(Outcome::Row(Some(row))) if row.is_collection() => error_reply::WRONG_TYPE,
+        Ok(Outcome::Row(Some(row))) => Answer::Int(i64::try_from(row.body_len()).unwrap_or(i64::MAX)),
         Ok(_) => Answer::ZERO,
         Err(error) => error_reply::from_string_error(error),
     })
@@ -173,7 +173,7 @@ pub(super) fn mget<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::all_on_database(context, reads, |_, _, outcomes| {
         // A value of another type is null here, not an error.
         let value = |outcome| match outcome {
-            Ok(Outcome::Row(Some(row))) if row.as_collection().is_none() => Answer::Body(row),
+            Ok(Outcome::Row(Some(row))) if !row.is_collection() => Answer::Body(row),
             _ => Answer::NULL,
         };
         Answer::All(outcomes.map(value).collect())
@@ -235,7 +235,7 @@ pub(super) fn getdel<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 /// The requested string, or the reply to send if there is none.
 fn present(rows: &[Option<Row>]) -> Result<&Row, Answer> {
     match rows.first() {
-        Some(Some(row)) if row.as_collection().is_none() => Ok(row),
+        Some(Some(row)) if !row.is_collection() => Ok(row),
         Some(Some(_)) => Err(error_reply::WRONG_TYPE),
         _ => Err(Answer::NULL),
     }

@@ -33,7 +33,7 @@ pub(crate) fn value_of(answer: Answer, version: Version) -> Value {
         Answer::Hash(ref row, HashPart::All)
             if is_small
                 && version == Version::Resp2
-                && let mnemon_store::Value::Collection(Collection::Hash(hash)) = row.value() =>
+                && let Some(Collection::Hash(hash)) = row.as_collection().as_deref() =>
         {
             let pairs = hash.iter().map(|element| [element.field().to_vec(), element.value().to_vec()]);
             Value::Array(pairs.flatten().map(Value::Bulk).collect())

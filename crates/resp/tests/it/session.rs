@@ -7,6 +7,7 @@ mod carry;
 mod channel;
 mod command_table;
 mod comparison;
+mod costs;
 mod dump;
 mod eviction;
 mod field_expiry;
@@ -129,8 +130,12 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 fn sessions_do_the_same_where_commits_are_answered_later() {
     // Skip the tests that do not apply to asynchronous commits, where all databases are created at startup
     // and a table may briefly exceed its size limit.
-    let local =
-        ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound", "eviction::"];
+    let local = [
+        "tables_are_listed_described_and_dropped",
+        "a_bounded_table_stays_within_its_bound",
+        "eviction::",
+        "costs::",
+    ];
     mnemon_testkit::run_again_late(&["session::"], &local);
 }
 

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use mnemon_backup::{BackupReader, Entry, Part, table_of_label, traverse};
+use mnemon_backup::{BackupReader, Entry, Part, Value, table_of_label, traverse};
 use mnemon_disc::volume::Volume;
-use mnemon_store::Value;
 use mnemon_table::schema::Placement;
 use mnemon_term::TermRef;
 

@@ -1,18 +1,15 @@
 //! Operations common to all collection types.
 
+use std::borrow::Cow;
+
 use crate::collection::CollectionType;
 use crate::event::FieldChange;
 use crate::op::{OpError, Outcome};
-use crate::row::{Row, Value};
 use crate::row_slot::RowSlot;
 
 /// Returns the row's collection, if the row exists.
-pub(crate) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&T>, OpError> {
-    match slot.row().map(Row::value) {
-        None => Ok(None),
-        Some(Value::Collection(collection)) => T::of(collection).ok_or(OpError::WrongType).map(Some),
-        Some(Value::Bytes(_)) => Err(OpError::WrongType),
-    }
+pub(crate) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<Cow<'_, T>>, OpError> {
+    slot.row().map(|row| T::of_row(row).ok_or(OpError::WrongType)).transpose()
 }
 
 /// Converts a count of existing or changed elements to an outcome.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use mnemon_term::fields::may_drop_fields;
 use mnemon_term::{RecordRef, Term, TermRef};
 
-use crate::apply::condition_holds;
+use crate::apply::{condition_holds, elements};
 use crate::collection::{Bag, Collection};
 use crate::event::Cause;
 use crate::kind::Kind;
 use crate::op::{Expiry, OpError, Outcome, When};
-use crate::row::{Row, Value};
+use crate::row::Row;
 use crate::row_slot::RowSlot;
 
 pub(super) fn put(
@@ -29,18 +29,20 @@ pub(super) fn put(
     }
     slot.expire();
     let present = slot.row();
-    if over_bytes_only && present.is_some_and(|row| row.as_collection().is_some()) {
+    if over_bytes_only && present.is_some_and(|row| row.is_collection()) {
         return Err(OpError::WrongType);
     }
     let merged;
-    let (body, when) = match (when, present.map(Row::value)) {
-        (When::KeepsAttributes(first), Some(Value::Bytes(old))) => {
+    let (body, when) = match (when, present.and_then(Row::as_bytes)) {
+        (When::KeepsAttributes(first), Some(old)) => {
             merged = RecordRef::trusted(body).with_tail_of(first.into(), RecordRef::trusted(old));
             (merged.as_ref().map_err(|_| OpError::WrongType)?.as_bytes(), When::KeepsFields)
         }
         _ => (body, when),
     };
-    let drops_fields = |row: &Row| matches!(row.value(), Value::Bytes(old) if may_drop_fields(RecordRef::trusted(old), RecordRef::trusted(body)));
+    let drops_fields = |row: &Row| {
+        row.as_bytes().is_some_and(|old| may_drop_fields(RecordRef::trusted(old), RecordRef::trusted(body)))
+    };
     if !condition_holds(when, present.is_some())
         || when == When::KeepsFields && present.is_some_and(drops_fields)
     {
@@ -84,23 +86,13 @@ fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> 
     if slot.row().and_then(Row::expires_at) != expires_at {
         return put_object_with_expiry(slot, body, expires_at);
     }
-    let stored = slot.change_collection(
-        || Collection::Bag(Bag::default()),
-        |collection| match collection {
-            Collection::Bag(bag) => bag.insert(body),
-            _ => false,
-        },
-        Vec::new,
-    );
+    let stored = elements::change(slot, |bag: &mut Bag| bag.insert(body));
     Outcome::Put { stored, old: None }
 }
 
 /// Adds an object under a key of a bag and sets the key's new expiry, as a single change.
 fn put_object_with_expiry(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
-    let mut bag = match slot.row().map(Row::value) {
-        Some(Value::Collection(Collection::Bag(bag))) => bag.clone(),
-        _ => Bag::default(),
-    };
+    let mut bag = slot.row().and_then(Row::as_bag).cloned().unwrap_or_default();
     let stored = bag.insert(body);
     let collection = Arc::new(Collection::Bag(bag));
     let old = slot.put(Row::collection(slot.version(), expires_at, slot.key(), collection));
@@ -110,26 +102,13 @@ fn put_object_with_expiry(slot: &mut impl RowSlot, body: &[u8], expires_at: Opti
 
 /// Deletes the bag object that equals `body`. In a `set` table, deletes the row if its value equals `body`.
 pub(super) fn delete_object(slot: &mut impl RowSlot, body: &[u8]) -> bool {
-    match slot.row().map(Row::value) {
-        None => false,
-        Some(Value::Bytes(present)) => {
-            let same = present == body;
-            if same {
-                let old = slot.remove(Cause::Delete);
-                slot.free(old);
-            }
-            same
-        }
-        Some(Value::Collection(Collection::Bag(bag))) if bag.contains(body) => slot.change_collection(
-            || Collection::Bag(Bag::default()),
-            |collection| match collection {
-                Collection::Bag(bag) => bag.remove(body),
-                _ => false,
-            },
-            Vec::new,
-        ),
-        Some(Value::Collection(_)) => false,
+    if slot.row().and_then(Row::as_bytes) == Some(body) {
+        let old = slot.remove(Cause::Delete);
+        slot.free(old);
+        return true;
     }
+    slot.row().and_then(Row::as_bag).is_some_and(|bag| bag.contains(body))
+        && elements::change(slot, |bag: &mut Bag| bag.remove(body))
 }
 
 /// Adds to an integer attribute; the result must be within `range`. `initial` is the record to use if the row
@@ -142,10 +121,7 @@ pub(super) fn counter(
     initial: Option<(&[u8], Option<u64>)>,
 ) -> Result<i64, OpError> {
     let (body, expires_at) = match slot.row() {
-        Some(row) => match row.value() {
-            Value::Bytes(body) => (body, row.expires_at()),
-            Value::Collection(_) => return Err(OpError::WrongType),
-        },
+        Some(row) => (row.as_bytes().ok_or(OpError::WrongType)?, row.expires_at()),
         None => initial.ok_or(OpError::Missing)?,
     };
     let record = RecordRef::trusted(body);

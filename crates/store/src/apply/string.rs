@@ -1,18 +1,14 @@
 //! String operations on `db0`…`db15`: counters, appends, range writes and bit fields.
 
-use crate::bits::{self, BitStep, Overflow, STRING_MAX};
+use crate::bits::{self, BitStep, STRING_MAX};
 use crate::decimal;
 use crate::op::OpError;
-use crate::row::{Row, Value};
+use crate::row::Row;
 use crate::row_slot::RowSlot;
 
-/// Returns the row's string, if the row exists.
-fn string(slot: &impl RowSlot) -> Result<Option<&[u8]>, OpError> {
-    match slot.row().map(Row::value) {
-        None => Ok(None),
-        Some(Value::Bytes(body)) => Ok(Some(body)),
-        Some(Value::Collection(_)) => Err(OpError::WrongType),
-    }
+/// Returns the row, if it exists. It must be a string.
+fn string(slot: &impl RowSlot) -> Result<Option<&Row>, OpError> {
+    slot.row().map(|row| if row.is_collection() { Err(OpError::WrongType) } else { Ok(row) }).transpose()
 }
 
 /// Parses `body` as an integer and adds `by`.
@@ -25,7 +21,7 @@ pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError
     // Counters are a hot path, so try to do everything with a single row lookup.
     let version = slot.version();
     if let Some(row) = slot.row_in_place()
-        && let Value::Bytes(body) = row.value()
+        && let Some(body) = row.as_bytes()
     {
         let sum = sum(body, by)?;
         if row.overwrite(version, decimal::integer_text(sum).as_bytes()) {
@@ -39,10 +35,7 @@ pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError
             slot.expire();
             (by, None)
         }
-        Some(row) => match row.value() {
-            Value::Bytes(body) => (sum(body, by)?, row.expires_at()),
-            Value::Collection(_) => return Err(OpError::WrongType),
-        },
+        Some(row) => (sum(row.as_bytes().ok_or(OpError::WrongType)?, by)?, row.expires_at()),
     };
     // The row could not be updated in place.
     slot.replace_bytes(decimal::integer_text(sum).as_bytes(), expires_at);
@@ -50,69 +43,47 @@ pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError
 }
 
 pub(super) fn increment_float(slot: &mut impl RowSlot, by: &[u8]) -> Result<String, OpError> {
-    let sum = decimal::add(string(slot)?.unwrap_or(b"0"), by)?;
+    let sum = decimal::add(string(slot)?.map_or(b"0", Row::body), by)?;
     let expires_at = slot.row().and_then(Row::expires_at);
     slot.put_bytes(sum.as_bytes(), expires_at);
     Ok(sum)
 }
 
 pub(super) fn append(slot: &mut impl RowSlot, tail: &[u8]) -> Result<i64, OpError> {
-    let present = string(slot)?.unwrap_or_default();
-    let len = present.len() + tail.len();
-    if len > STRING_MAX {
-        return Err(OpError::TooLong);
-    }
-    let body = [present, tail].concat();
-    let expires_at = slot.row().and_then(Row::expires_at);
-    slot.put_bytes(&body, expires_at);
-    i64::try_from(len).map_err(|_| OpError::TooLong)
-}
-
-/// Returns a mutable copy of the string, zero-padded to at least `len` bytes, and its expiry.
-fn padded_copy(slot: &impl RowSlot, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
-    let present = string(slot)?.unwrap_or_default();
-    let mut body = Vec::with_capacity(len.max(present.len()));
-    body.extend_from_slice(present);
-    body.resize(len.max(present.len()), 0);
-    Ok((body, slot.row().and_then(Row::expires_at)))
+    write(slot, string(slot)?.map_or(0, Row::body_len), tail)
 }
 
 pub(super) fn set_range(slot: &mut impl RowSlot, offset: u64, part: &[u8]) -> Result<i64, OpError> {
-    let len = string(slot)?.map_or(0, <[u8]>::len);
+    let len = string(slot)?.map_or(0, Row::body_len);
     if part.is_empty() {
-        return i64::try_from(len).map_err(|_| OpError::TooLong);
+        return Ok(len as i64);
     }
-    let first = usize::try_from(offset).map_err(|_| OpError::TooLong)?;
-    let end = first.checked_add(part.len()).filter(|end| *end <= STRING_MAX).ok_or(OpError::TooLong)?;
-    let write = |body: &mut [u8]| body.iter_mut().skip(first).zip(part).for_each(|(byte, new)| *byte = *new);
-    if end <= len && slot.alter_bytes(write) {
-        return i64::try_from(len).map_err(|_| OpError::TooLong);
-    }
-    let (mut body, expires_at) = padded_copy(slot, end)?;
-    write(&mut body);
-    slot.put_bytes(&body, expires_at);
-    i64::try_from(body.len()).map_err(|_| OpError::TooLong)
+    let end = write(slot, usize::try_from(offset).map_err(|_| OpError::TooLong)?, part)?;
+    Ok(end.max(len as i64))
+}
+
+/// Writes bytes at an offset, and returns their end.
+fn write(slot: &mut impl RowSlot, offset: usize, part: &[u8]) -> Result<i64, OpError> {
+    let end = offset.checked_add(part.len()).filter(|end| *end <= STRING_MAX).ok_or(OpError::TooLong)?;
+    slot.change_string(end, |string| string.change(offset..end, |bytes| bytes.copy_from_slice(part)));
+    Ok(end as i64)
 }
 
 pub(super) fn bits(slot: &mut impl RowSlot, steps: &[BitStep]) -> Result<Vec<Option<i64>>, OpError> {
-    let len = string(slot)?.map_or(0, <[u8]>::len);
+    let row = string(slot)?;
+    let len = row.map_or(0, Row::body_len);
     let grown_len = bits::grown_len(len, steps).ok_or(OpError::TooLong)?;
-    // Update in place only if the steps are certain to write. An in-place update always changes the row's
-    // version, and only some replicas may take this path, so versions could otherwise diverge.
-    let writes = steps.iter().any(BitStep::writes);
-    let sure = writes && steps.iter().all(|step| !step.writes() || step.overflow != Overflow::Fail);
+    // Until a step succeeds in writing, the steps see the string as it is. If none does, the row keeps its version.
+    let answer = |step: &BitStep| step.answer(step.field.read_from(row));
+    if grown_len == len && !steps.iter().any(|step| step.writes() && answer(step).is_some()) {
+        return Ok(steps.iter().map(answer).collect());
+    }
     let mut answers = Vec::with_capacity(steps.len());
-    if sure && len > 0 && grown_len == len {
-        let run = |body: &mut [u8]| answers.extend(steps.iter().map(|step| step.run(body)));
-        if slot.alter_bytes(run) {
-            return Ok(answers);
+    slot.change_string(grown_len, |string| {
+        for step in steps {
+            let (window, field) = step.field.window();
+            answers.push(string.change(window, |bytes| BitStep { field, ..*step }.run(bytes)));
         }
-    }
-    let (mut body, expires_at) = padded_copy(slot, grown_len)?;
-    let answers: Vec<Option<i64>> = steps.iter().map(|step| step.run(&mut body)).collect();
-    let wrote = steps.iter().zip(&answers).any(|(step, answer)| step.writes() && answer.is_some());
-    if wrote || grown_len > len {
-        slot.put_bytes(&body, expires_at);
-    }
+    });
     Ok(answers)
 }

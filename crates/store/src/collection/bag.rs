@@ -3,6 +3,7 @@
 mod formats;
 
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
@@ -159,6 +160,26 @@ impl Bag {
             Form::Many(trees) => (None, Some(trees.by_sequence.values())),
         };
         few.into_iter().flatten().chain(many.into_iter().flatten()).map(|object| &object.slice)
+    }
+
+    /// Calls `visit` with each object that `new` has gained, and `true`, or lost, and `false`. An object may be reported
+    /// as both. O(changes × log n) if one bag was derived from the other.
+    pub(crate) fn visit_changes(&self, new: &Self, mut visit: impl FnMut(&[u8], bool)) {
+        let (Form::Many(before), Form::Many(after)) = (&self.form, &new.form) else {
+            new.iter().filter(|object| !self.contains(object)).for_each(|object| visit(object, true));
+            return self
+                .iter()
+                .filter(|object| !new.contains(object))
+                .for_each(|object| visit(object, false));
+        };
+        for change in before.by_sequence.diff(&after.by_sequence) {
+            if let DiffItem::Add(_, object) | DiffItem::Update { new: (_, object), .. } = change {
+                visit(&object.slice, true);
+            }
+            if let DiffItem::Remove(_, object) | DiffItem::Update { old: (_, object), .. } = change {
+                visit(&object.slice, false);
+            }
+        }
     }
 
     /// An estimate of the bytes the objects take.

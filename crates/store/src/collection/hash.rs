@@ -1,6 +1,6 @@
 //! A hash: fields and their values.
 //!
-//! Up to [`SMALL_FIELDS`] fields are stored in one page in insertion order, like Redis's listpack. A larger
+//! Up to [`SMALL_FIELDS`] fields are packed in insertion order, like Redis's listpack. A larger
 //! hash becomes a persistent trie of pages, ordered by field hash.
 
 pub(crate) mod apply;
@@ -9,8 +9,10 @@ pub(super) mod formats;
 pub(crate) mod step;
 mod walk;
 
-use crate::collection::pages::page::Page;
-use crate::collection::pages::{Elements, FieldRank, Pages, Rank};
+use either::Either;
+
+use crate::collection::packed::{Buffer, Packed};
+use crate::collection::pages::{FieldRank, Pages, Rank};
 use expiry::FieldExpiry;
 
 pub use crate::collection::pages::Element;
@@ -27,7 +29,8 @@ const ELEMENT_OVERHEAD: usize = 20;
 
 #[derive(Clone)]
 enum Form {
-    Small(Page),
+    /// Alternating fields and values.
+    Small(Packed),
     Large(Pages),
 }
 
@@ -54,7 +57,7 @@ pub struct Hash {
 
 impl Default for Hash {
     fn default() -> Self {
-        Self { form: Form::Small(Page::default()), bytes: 0, expiry: None }
+        Self::unpack(Buffer::default())
     }
 }
 
@@ -76,12 +79,32 @@ impl std::fmt::Debug for Hash {
     }
 }
 
-/// Returns the one-byte hash by which a small hash looks up `field` in its page.
-fn tag(field: &[u8]) -> u8 {
-    (FieldRank::bits(field, 0) >> 56) as u8
+#[inline]
+fn pairs(packed: &Packed) -> impl Iterator<Item = Element<'_>> {
+    let mut strings = packed.iter();
+    std::iter::from_fn(move || Some(Element::new(strings.next()?, strings.next()?)))
+}
+
+/// The position of a field among the strings, and its value.
+#[inline]
+fn find<'p>(packed: &'p Packed, field: &[u8]) -> Option<(usize, &'p [u8])> {
+    // Fields often differ only at their end, which saves the call that compares them.
+    let is_sought = |other: &[u8]| other.last() == field.last() && other == field;
+    let (at, element) = pairs(packed).enumerate().find(|(_, element)| is_sought(element.field()))?;
+    Some((2 * at, element.value()))
 }
 
 impl Hash {
+    #[inline]
+    pub(super) fn unpack(bytes: Buffer) -> Self {
+        let packed = Packed(bytes);
+        Self { bytes: packed.bytes(), form: Form::Small(packed), expiry: None }
+    }
+
+    pub(super) fn packed(&self) -> Option<&[u8]> {
+        if let (Form::Small(packed), None) = (&self.form, &self.expiry) { Some(&packed.0) } else { None }
+    }
+
     /// Returns the number of fields.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -91,7 +114,7 @@ impl Hash {
     /// Returns the number of fields, including expired ones that are hidden.
     pub(crate) fn stored_len(&self) -> usize {
         match &self.form {
-            Form::Small(page) => page.len(),
+            Form::Small(packed) => packed.len() / 2,
             Form::Large(pages) => pages.len(),
         }
     }
@@ -102,14 +125,14 @@ impl Hash {
         self.len() == 0
     }
 
-    /// Returns the field's value. O(log n); a small hash scans one tag byte per field.
+    /// Returns the field's value. O(log n); a small hash is searched linearly.
     #[must_use]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
         if self.hides(field) {
             return None;
         }
         match &self.form {
-            Form::Small(page) => page.find(tag(field), field).map(|at| page.get(at).value()),
+            Form::Small(packed) => find(packed, field).map(|(_, value)| value),
             Form::Large(pages) => pages.get(field),
         }
     }
@@ -133,15 +156,14 @@ impl Hash {
     fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.grow_for(field, value);
         let old = match &mut self.form {
-            Form::Small(page) => {
-                let tag = tag(field);
-                match page.find(tag, field) {
-                    Some(at) => Some(page.replace(at, value)),
-                    None => {
-                        page.insert(page.len(), tag, field, value);
-                        None
-                    }
+            Form::Small(packed) => {
+                let found = find(packed, field).map(|(at, old)| (at + 1, old.len()));
+                let end = packed.len();
+                if found.is_none() {
+                    packed.splice(end..end, Some(&[field]));
                 }
+                packed.splice(found.map_or(end + 1..end + 1, |(at, _)| at..at + 1), Some(&[value]));
+                found.map(|(_, old)| old)
             }
             Form::Large(pages) => pages.insert(field, value),
         };
@@ -157,7 +179,10 @@ impl Hash {
     pub fn remove(&mut self, field: &[u8]) -> bool {
         self.persist(field);
         let old = match &mut self.form {
-            Form::Small(page) => page.find(tag(field), field).map(|at| page.remove(at)),
+            Form::Small(packed) => {
+                let found = find(packed, field).map(|(at, old)| (at, old.len()));
+                found.inspect(|(at, _)| packed.splice(*at..at + 2, None)).map(|(_, old)| old)
+            }
             Form::Large(pages) => pages.remove(field),
         };
         if let Some(old) = old {
@@ -169,8 +194,8 @@ impl Hash {
     /// Converts a small hash to a large one if the field would not fit. As in Redis, it is never converted
     /// back.
     fn grow_for(&mut self, field: &[u8], value: &[u8]) {
-        let Form::Small(page) = &self.form else { return };
-        let fits = page.len() < SMALL_FIELDS || page.find(tag(field), field).is_some();
+        let Form::Small(packed) = &self.form else { return };
+        let fits = self.stored_len() < SMALL_FIELDS || find(packed, field).is_some();
         if !fits || field.len() > SMALL_BYTES || value.len() > SMALL_BYTES {
             self.enlarge();
         }
@@ -178,9 +203,9 @@ impl Hash {
 
     /// Converts a small hash to a large one, regardless of its size.
     pub(crate) fn enlarge(&mut self) {
-        if let Form::Small(page) = &self.form {
+        if let Form::Small(packed) = &self.form {
             let mut pages = Pages::default();
-            for element in page.iter() {
+            for element in pairs(packed) {
                 pages.insert(element.field(), element.value());
             }
             self.form = Form::Large(pages);
@@ -194,8 +219,8 @@ impl Hash {
 
     fn iter_stored(&self) -> impl Iterator<Item = Element<'_>> {
         match &self.form {
-            Form::Small(page) => Elements::of_page(page),
-            Form::Large(pages) => pages.iter(),
+            Form::Small(packed) => Either::Left(pairs(packed)),
+            Form::Large(pages) => Either::Right(pages.iter()),
         }
     }
 

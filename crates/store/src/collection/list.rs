@@ -7,6 +7,7 @@ pub(crate) mod step;
 use std::fmt;
 use std::ops::Range;
 
+use either::Either;
 use serde::{Deserialize, Serialize};
 
 use super::Sequence;
@@ -33,7 +34,7 @@ pub enum End {
 /// ```
 #[derive(Clone, Default)]
 pub struct List {
-    elements: Sequence,
+    pub(super) elements: Sequence,
 }
 
 impl fmt::Debug for List {
@@ -93,13 +94,23 @@ impl List {
     }
 
     /// All elements.
-    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
         self.elements.iter()
     }
 
     /// Iterates over a range of positions. O(log n + elements).
-    pub fn range(&self, positions: Range<usize>) -> impl Iterator<Item = &[u8]> {
-        self.elements.iter_from(positions.start).take(positions.len())
+    pub fn range(
+        &self,
+        positions: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
+        self.elements.range(positions)
+    }
+
+    /// The positions at which an element occurs among the `most` elements at one end, starting from that end.
+    pub fn find(&self, end: End, most: usize, element: &[u8]) -> impl Iterator<Item = usize> {
+        let all = self.iter().enumerate();
+        let from_end = if end == End::First { Either::Left(all) } else { Either::Right(all.rev()) };
+        from_end.take(most).filter(move |(_, present)| *present == element).map(|(place, _)| place)
     }
 
     /// Adds an element at an end. O(log n).
@@ -124,29 +135,24 @@ impl List {
         true
     }
 
-    /// Inserts an element before or after the first one equal to `pivot`. Returns `false` if there is none.
-    /// O(n).
-    pub fn insert_beside(&mut self, pivot: &[u8], before: bool, element: &[u8]) -> bool {
-        let Some(place) = self.iter().position(|present| present == pivot) else { return false };
-        self.elements.insert(place + usize::from(!before), &[element]);
-        true
+    /// Inserts an element at a position. O(log n).
+    pub(crate) fn insert(&mut self, place: usize, element: &[u8]) {
+        self.elements.insert(place, &[element]);
     }
 
-    /// Removes elements equal to `element`: the first `count` if it is positive, the last `-count` if it is
-    /// negative, or all if it is 0. Returns the number removed. O(n).
-    pub fn remove(&mut self, count: i64, element: &[u8]) -> usize {
-        let mut places: Vec<usize> = self
-            .iter()
-            .enumerate()
-            .filter(|(_, present)| *present == element)
-            .map(|(place, _)| place)
-            .collect();
-        let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-        if count < 0 {
-            places.drain(..places.len().saturating_sub(wanted));
-        } else if count > 0 {
-            places.truncate(wanted);
-        }
+    /// The ascending positions of the elements that equal `element`: the first `count` if it is positive, the last
+    /// `-count` if it is negative, or all if it is 0.
+    pub(crate) fn occurrences(&self, count: i64, element: &[u8]) -> Vec<usize> {
+        let wanted =
+            usize::try_from(count.unsigned_abs()).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
+        let end = if count < 0 { End::Last } else { End::First };
+        let mut places = Vec::from_iter(self.find(end, usize::MAX, element).take(wanted));
+        places.sort_unstable();
+        places
+    }
+
+    /// Removes the elements at ascending positions.
+    pub(crate) fn remove(&mut self, places: &[usize]) {
         if places.len() > 64 && places.len() > self.len() / 16 {
             let mut gone = places.iter().copied().peekable();
             let stays = |(place, _): &(usize, &[u8])| gone.next_if_eq(place).is_none();
@@ -157,7 +163,6 @@ impl List {
                 self.elements.remove(*place);
             }
         }
-        places.len()
     }
 
     /// Keeps only the elements from `start` to `stop`, as interpreted by [`positions`].
@@ -204,11 +209,11 @@ mod tests {
     fn remove_starts_from_the_requested_end() {
         for (count, rest) in [(2, "b b a"), (-2, "a b b"), (0, "b b"), (9, "b b"), (-1, "a b a b")] {
             let mut changed = list("a b a b a");
-            let removed = changed.remove(count, b"a");
-            assert_eq!((changed, removed), (list(rest), 5 - list(rest).len()), "{count}");
+            changed.remove(&changed.occurrences(count, b"a"));
+            assert_eq!(changed, list(rest), "{count}");
         }
         let mut long: List = (0..10_000).map(|at| if at % 2 == 0 { &b"x"[..] } else { b"y" }).collect();
-        assert_eq!(long.remove(-4_000, b"x"), 4_000);
+        long.remove(&long.occurrences(-4_000, b"x"));
         assert_eq!((long.len(), long.get(1_999), long.get(2_001)), (6_000, Some(&b"y"[..]), Some(&b"y"[..])));
         assert_eq!(long.get(1_998), Some(&b"x"[..]));
     }

@@ -12,7 +12,7 @@
 
 mod ahead;
 mod node;
-pub(crate) mod page;
+mod page;
 mod rank;
 mod walk;
 
@@ -30,6 +30,11 @@ pub struct Element<'a> {
 }
 
 impl<'a> Element<'a> {
+    #[inline]
+    pub(super) fn new(field: &'a [u8], value: &'a [u8]) -> Self {
+        Self { field, value }
+    }
+
     /// The field.
     #[must_use]
     pub fn field(&self) -> &'a [u8] {

@@ -12,6 +12,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::list::positions;
+use super::packed::Buffer;
 use super::{Hash, Sequence};
 
 /// Maximum number of members for which lookups use a linear search (Redis: `zset-max-listpack-entries`).
@@ -104,6 +105,15 @@ fn split_member_score(element: &[u8]) -> (&[u8], f64) {
 }
 
 impl SortedSet {
+    #[inline]
+    pub(super) fn unpack(bytes: Buffer) -> Self {
+        Self { in_order: Sequence::unpack(bytes), scores: None }
+    }
+
+    pub(super) fn packed(&self) -> Option<&[u8]> {
+        self.in_order.packed().filter(|_| !self.is_large())
+    }
+
     /// Returns the number of members.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -136,8 +146,8 @@ impl SortedSet {
     }
 
     /// Iterates over a range of ranks. O(log n + members).
-    pub fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = (&[u8], f64)> {
-        self.in_order.iter_from(ranks.start).take(ranks.len()).map(split_member_score)
+    pub fn range(&self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = (&[u8], f64)> {
+        self.in_order.range(ranks).map(split_member_score)
     }
 
     /// Returns the member at a rank. O(log n).
@@ -235,7 +245,7 @@ impl SortedSet {
     /// Removes the members in a range of ranks. O(k log n).
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         if let Some(scores) = &mut self.scores {
-            for element in self.in_order.iter_from(ranks.start).take(ranks.len()) {
+            for element in self.in_order.range(ranks.clone()) {
                 scores.remove(split_member_score(element).0);
             }
         }

@@ -1,11 +1,12 @@
 //! A stream of entries ordered by insertion time, with consumer groups, like a Redis stream.
 
 pub(crate) mod apply;
+mod entry;
 mod formats;
 mod group;
 pub(crate) mod step;
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -13,10 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Sequence;
 
-pub use group::{Claim, Group, Pending};
-
-const ID: usize = 16;
-const LENGTH: usize = 4;
+use entry::Shapes;
+pub use entry::StreamEntry;
+pub use group::{Claim, Consumer, Group, Pending};
 
 /// The ID of an entry: a timestamp and a sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -50,58 +50,11 @@ impl StreamId {
             None => Some(Self { ms: self.ms.checked_sub(1)?, sequence: u64::MAX }),
         }
     }
-
-    fn bytes(self) -> [u8; ID] {
-        (u128::from(self.ms) << 64 | u128::from(self.sequence)).to_be_bytes()
-    }
-
-    fn of(bytes: [u8; ID]) -> Self {
-        let both = u128::from_be_bytes(bytes);
-        Self { ms: (both >> 64) as u64, sequence: both as u64 }
-    }
 }
 
 impl std::fmt::Display for StreamId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.ms, self.sequence)
-    }
-}
-
-/// An entry: its ID, and fields with their values.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct StreamEntry<'s> {
-    id: StreamId,
-    fields: &'s [u8],
-}
-
-impl<'s> StreamEntry<'s> {
-    fn of(element: &'s [u8]) -> Self {
-        let (id, fields) =
-            element.split_first_chunk().map_or(([0; ID], &[][..]), |(id, fields)| (*id, fields));
-        Self { id: StreamId::of(id), fields }
-    }
-
-    /// Returns the entry's ID.
-    #[must_use]
-    pub fn id(&self) -> StreamId {
-        self.id
-    }
-
-    /// Iterates over alternating fields and values.
-    pub fn fields(&self) -> impl Iterator<Item = &'s [u8]> + use<'s> {
-        let mut rest = self.fields;
-        std::iter::from_fn(move || {
-            let (len, behind) = rest.split_first_chunk::<LENGTH>()?;
-            let (field, behind) = behind.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-            rest = behind;
-            Some(field)
-        })
-    }
-}
-
-impl std::fmt::Debug for StreamEntry<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("StreamEntry").field(&self.id).field(&self.fields().collect::<Vec<_>>()).finish()
     }
 }
 
@@ -124,14 +77,34 @@ pub enum StreamTrim {
 /// assert!(stream.push(id, &[b"field", b"value"]) && !stream.push(id, &[]), "IDs must increase");
 /// assert_eq!(stream.range(StreamId::MIN..=StreamId::MAX).next().unwrap().id(), id);
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct Stream {
     entries: Sequence,
-    last: StreamId,
-    last_deleted: StreamId,
-    added: u64,
-    /// Boxed because `Stream` is the largest variant and so determines the size of every collection.
-    groups: Box<OrdMap<Box<[u8]>, Arc<Group>>>,
+    shapes: Shapes,
+    /// Boxed because the largest variant determines the size of every collection.
+    state: Box<State>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct State {
+    facts: StreamMetadata,
+    groups: OrdMap<Box<[u8]>, Arc<Group>>,
+    /// The memory of the groups.
+    group_bytes: usize,
+}
+
+impl PartialEq for Stream {
+    fn eq(&self, other: &Self) -> bool {
+        self.state == other.state && self.at(0..usize::MAX).eq(other.at(0..usize::MAX))
+    }
+}
+
+impl Eq for Stream {}
+
+impl std::fmt::Debug for Stream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Stream").field(&Vec::from_iter(self.at(0..usize::MAX))).field(&self.state).finish()
+    }
 }
 
 /// A stream's state other than its entries and groups.
@@ -161,68 +134,66 @@ impl Stream {
     /// An estimate of the bytes the stream takes.
     #[must_use]
     pub fn memory(&self) -> usize {
-        let groups = self.groups.iter().map(|(name, group)| name.len() + group.memory());
-        self.entries.memory() + groups.sum::<usize>()
+        self.entries.memory() + self.state.group_bytes
     }
 
     /// Returns the stream's metadata.
     #[must_use]
     pub fn facts(&self) -> StreamMetadata {
-        StreamMetadata { last: self.last, last_deleted: self.last_deleted, added: self.added }
+        self.state.facts
     }
 
     /// Sets the stream's metadata.
     pub fn set_metadata(&mut self, facts: StreamMetadata) {
-        (self.last, self.last_deleted, self.added) = (facts.last, facts.last_deleted, facts.added);
+        self.state.facts = facts;
     }
 
     /// Returns the number of entries with a smaller ID. O(log n).
     #[must_use]
     pub fn place(&self, id: StreamId) -> usize {
-        let id = id.bytes();
-        self.entries.partition_point(|element| element.get(..ID).unwrap_or_default() < &id[..])
+        self.entries.partition_point(|element| self.shapes.decode(element).id() < id)
     }
 
     /// Returns the entry at an index. O(log n).
     #[must_use]
     pub fn nth(&self, place: usize) -> Option<StreamEntry<'_>> {
-        self.entries.get(place).map(StreamEntry::of)
+        self.entries.get(place).map(|element| self.shapes.decode(element))
+    }
+
+    /// Iterates over a range of indexes. O(log n + entries).
+    pub fn at(&self, places: Range<usize>) -> impl DoubleEndedIterator<Item = StreamEntry<'_>> {
+        self.entries.range(places).map(|element| self.shapes.decode(element))
     }
 
     /// Returns the entry with this ID. O(log n).
     #[must_use]
     pub fn get(&self, id: StreamId) -> Option<StreamEntry<'_>> {
-        self.nth(self.place(id)).filter(|entry| entry.id == id)
+        self.nth(self.place(id)).filter(|entry| entry.id() == id)
     }
 
     /// Iterates over a range of IDs. O(log n + entries).
     pub fn range(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamEntry<'_>> {
-        let entries = self.entries.iter_from(self.place(*ids.start())).map(StreamEntry::of);
-        entries.take_while(move |entry| entry.id <= *ids.end())
+        self.at(self.place(*ids.start())..usize::MAX).take_while(move |entry| entry.id() <= *ids.end())
     }
 
     /// Appends an entry. Returns `false` unless its ID is higher than all earlier IDs. O(log n).
     pub fn push(&mut self, id: StreamId, fields: &[&[u8]]) -> bool {
-        if id <= self.last {
+        let facts = &mut self.state.facts;
+        if id <= facts.last {
             return false;
         }
-        let lengths: Vec<[u8; LENGTH]> =
-            fields.iter().map(|field| u32::try_from(field.len()).unwrap_or(u32::MAX).to_le_bytes()).collect();
-        let id_bytes = id.bytes();
-        let mut parts: Vec<&[u8]> = vec![&id_bytes];
-        parts.extend(lengths.iter().zip(fields).flat_map(|(len, field)| [&len[..], field]));
-        self.entries.insert(self.len(), &parts);
-        (self.last, self.added) = (id, self.added + 1);
+        (facts.last, facts.added) = (id, facts.added + 1);
+        self.entries.insert(usize::MAX, &[&self.shapes.encode(id, fields)]);
         true
     }
 
     /// Deletes an entry and returns whether it existed. O(log n).
     pub fn remove(&mut self, id: StreamId) -> bool {
         let place = self.place(id);
-        let is_there = self.nth(place).is_some_and(|entry| entry.id == id);
+        let is_there = self.nth(place).is_some_and(|entry| entry.id() == id);
         if is_there {
             self.entries.remove(place);
-            self.last_deleted = self.last_deleted.max(id);
+            self.state.facts.last_deleted = self.facts().last_deleted.max(id);
         }
         is_there
     }
@@ -246,24 +217,36 @@ impl Stream {
     }
 
     /// The groups by name.
-    pub fn groups(&self) -> impl Iterator<Item = (&[u8], &Group)> {
-        self.groups.iter().map(|(name, group)| (&**name, &**group))
+    pub fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
+        self.state.groups.iter().map(|(name, group)| (&**name, &**group))
     }
 
     /// A group.
     #[must_use]
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(name).map(|group| &**group)
+        self.state.groups.get(name).map(|group| &**group)
     }
 
     /// Creates or replaces a group.
     pub fn put_group(&mut self, name: &[u8], group: Group) {
-        self.groups.insert(name.into(), Arc::new(group));
+        self.take_group(name);
+        self.add_group(name.into(), Arc::new(group));
+    }
+
+    fn add_group(&mut self, name: Box<[u8]>, group: Arc<Group>) {
+        self.state.group_bytes += name.len() + group.memory();
+        self.state.groups.insert(name, group);
+    }
+
+    fn take_group(&mut self, name: &[u8]) -> Option<(Box<[u8]>, Arc<Group>)> {
+        let (name, group) = self.state.groups.remove_with_key(name)?;
+        self.state.group_bytes -= name.len() + group.memory();
+        Some((name, group))
     }
 
     /// Removes a group and returns whether it existed.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        self.groups.remove(name).is_some()
+        self.take_group(name).is_some()
     }
 
     /// Modifies a group with read access to the entries. Returns `None` if the group does not exist.
@@ -272,9 +255,9 @@ impl Stream {
         name: &[u8],
         change: impl FnOnce(&mut Group, &Self) -> R,
     ) -> Option<R> {
-        let (name, mut group) = self.groups.remove_with_key(name)?;
+        let (name, mut group) = self.take_group(name)?;
         let result = change(Arc::make_mut(&mut group), self);
-        self.groups.insert(name, group);
+        self.add_group(name, group);
         Some(result)
     }
 }

@@ -16,7 +16,7 @@ use crate::error::StoreError;
 use crate::index_id::IndexId;
 use crate::op::Op;
 use crate::overlay::Overlay;
-use crate::row::{Row, Value};
+use crate::row::Row;
 use crate::row_guard::LockedIndex;
 use crate::rows::Span;
 
@@ -29,8 +29,7 @@ impl IndexId {
     /// The encoded values that a row occupies in a unique index. As in SQL, a row with a `nil` among them occupies none.
     #[must_use]
     pub fn occupied_values(&self, row: &Row) -> Option<Vec<u8>> {
-        let Value::Bytes(body) = row.value() else { return None };
-        let (record, mut values) = (RecordRef::trusted(body), Vec::new());
+        let (record, mut values) = (RecordRef::trusted(row.as_bytes()?), Vec::new());
         let is_nil = |(position, collation): (u16, &Collation)| {
             record.get(position.into()).is_some_and(|value| collation.resolve(value).is_nil())
         };

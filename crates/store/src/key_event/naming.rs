@@ -29,7 +29,8 @@ pub(crate) struct Outline {
 
 impl Outline {
     pub(crate) fn of(row: Option<&Row>, op: &Op<'_>, now_ms: u64) -> Self {
-        let collection = row.and_then(Row::as_collection).map(|collection| &**collection);
+        let collection = row.and_then(Row::as_collection);
+        let collection = collection.as_deref();
         let mut outline = Self {
             exists: row.is_some(),
             len: collection.map_or(0, Collection::len),
@@ -47,7 +48,7 @@ impl Outline {
             }
             Op::ChangeStream { step, .. } if let StreamStep::Group { name, .. } = &**step => {
                 let group = collection.and_then(Stream::of).and_then(|stream| stream.group(name));
-                outline.consumers = group.map_or(0, |group| group.consumers.len());
+                outline.consumers = group.map_or(0, |group| group.consumers().len());
             }
             _ => {}
         }
@@ -104,7 +105,9 @@ impl Write<'_> {
         let has_purged = is_on_fields && self.after.expired_fields < self.before.expired_fields;
         let effect = self.effect().or(has_purged.then_some(None))?;
         let (event, second) = match self.op {
-            Op::Named { op, .. } if !self.after.exists && matches!(**op, Op::PutCollection { .. }) => {
+            Op::Named { op, .. }
+                if !self.after.exists && matches!(**op, Op::PutCollection { .. } | Op::Reinsert { .. }) =>
+            {
                 (None, None)
             }
             Op::Named { event, .. } => (*event, None),
@@ -143,7 +146,7 @@ impl Write<'_> {
             Op::Put { .. } => {
                 effect_if(matches!(self.outcome, Outcome::Put { stored: true, .. }), KeyEvent::Set)
             }
-            Op::PutCollection { .. } | Op::Assemble { .. } => {
+            Op::PutCollection { .. } | Op::Assemble { .. } | Op::Reinsert { .. } => {
                 (self.before.exists || self.after.exists).then(|| self.row.and_then(KeyEvent::of_value))
             }
             Op::Delete { cause, .. } => {
@@ -248,7 +251,11 @@ impl Write<'_> {
             _ if after > before => Some(Some(KeyEvent::XgroupCreateconsumer)),
             _ if after < before => Some(Some(KeyEvent::XgroupDelconsumer)),
             (_, Outcome::Changed(false) | Outcome::Int(0)) => None,
-            (GroupStep::Read { behind: None, .. }, Outcome::Entries(entries)) if entries.is_empty() => None,
+            (GroupStep::Read { behind: None, .. } | GroupStep::Poll { .. }, Outcome::Entries(entries))
+                if entries.is_empty() =>
+            {
+                None
+            }
             _ => Some(None),
         }
     }

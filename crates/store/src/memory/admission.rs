@@ -13,7 +13,7 @@ use crate::error::StoreError;
 use crate::event::TableId;
 use crate::kind::Kind;
 use crate::op::{Op, When};
-use crate::row::Row;
+use crate::row::{IfShared, Row};
 use crate::store::Store;
 
 /// The memory of a row and of its log entry, apart from their data.
@@ -100,7 +100,7 @@ impl Write<'_> {
     /// The string that `op` will find. Earlier operations of its commit extend that to `earlier` bytes.
     fn existing(self, copy: &TableReplica, op: &Op<'_>, earlier: usize) -> Existing {
         let (budget, key) = (&self.store.memory, op.key().unwrap_or_default());
-        let describe = |row: &Row| (row.body().len(), row.expires_at().is_some());
+        let describe = |row: &Row| (row.body_len(), row.editable_len(IfShared::Copy));
         let found = if copy.is_disc_only() {
             copy.read_including_expired(key).ok().flatten().as_ref().map(describe)
         } else {
@@ -109,24 +109,18 @@ impl Write<'_> {
             copy.shard(at).read().get(at).map(describe)
         };
         let length = found.map_or(0, |(length, _)| length).max(earlier);
-        if length >= CHUNK_BYTES
-            && matches!(op, Op::ExpireAt { at_ms: Some(at_ms), .. } if *at_ms <= self.store.now_ms())
-        {
-            // The row is deleted instead of copied.
-            return Existing::shared(0);
-        }
         if let Replication::Raft(_) = self.replication {
             let has_lengths = budget.has_lengths.load(Relaxed);
             let proposed = if has_lengths { budget.ledger.lock().length_of(copy.id(), key) } else { 0 };
             // Any replica may have a snapshot open when it applies the write.
             return Existing::shared(length.max(proposed));
         }
-        let is_exclusive = length >= CHUNK_BYTES
-            && found.is_some_and(|(_, expires)| !expires)
-            && !copy.reporting().has_rows()
-            && !copy.is_disc_only()
-            && self.store.open_snapshots() == 0;
-        Existing { length, is_exclusive }
+        let is_exclusive =
+            !copy.reporting().has_rows() && !copy.is_disc_only() && self.store.open_snapshots() == 0;
+        Existing {
+            length,
+            editable_length: found.filter(|_| is_exclusive).map_or(0, |(_, editable)| editable),
+        }
     }
 
     /// Whether a write of `count` operations needs no reservation of its own.
@@ -200,7 +194,7 @@ fn is_neutral(ops: &[(&TableReplica, &Op<'_>)], cost: &Cost) -> bool {
         let Some(row) = op.key().and_then(|key| copy.read_including_expired(key).ok()?) else { continue };
         let is_replaced = match op {
             Op::Put { when, .. } => *when != When::Absent && copy.spec().kind != Kind::Bag,
-            Op::Delete { .. } | Op::PutCollection { .. } | Op::Increment { .. } => true,
+            Op::Delete { .. } | Op::PutCollection { .. } | Op::Reinsert { .. } | Op::Increment { .. } => true,
             Op::IncrementFloat { .. } | Op::Counter { .. } | Op::BoundedCounter { .. } => true,
             _ => false,
         };

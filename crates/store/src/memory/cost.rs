@@ -1,9 +1,9 @@
 //! Estimates the memory that an operation allocates when it is applied.
 //!
-//! Collections are changed by element, so their size does not matter. A string is rebuilt whole, first in a buffer and
-//! then in a new row, while the old row still exists.
+//! Collections are changed by element, so their size does not matter. A string is copied if a reader
+//! holds it or if it outgrows its allocation.
 
-use crate::bits::{self, BitStep, Overflow, STRING_MAX};
+use crate::bits::{self, BitStep, STRING_MAX};
 use crate::op::{Bytes, GroupStep, ListStep, Op, SetStep, SortedSetStep, StreamStep};
 
 /// The memory of an element of a collection, apart from its bytes.
@@ -28,13 +28,13 @@ pub(super) struct Cost {
 #[derive(Clone, Copy)]
 pub(super) struct Existing {
     pub(super) length: usize,
-    /// Whether its bytes can be changed without a copy.
-    pub(super) is_exclusive: bool,
+    /// The length up to which it can be changed without a copy.
+    pub(super) editable_length: usize,
 }
 
 impl Existing {
     pub(super) fn shared(length: usize) -> Self {
-        Self { length, is_exclusive: false }
+        Self { length, editable_length: 0 }
     }
 }
 
@@ -48,8 +48,9 @@ impl Cost {
                 Self { payload: key.len() + body.len(), least_length: body.len(), ..Self::default() }
             }
             Op::Append { key, tail } => {
-                let length = existing().length;
-                let scratch = if length + tail.len() <= STRING_MAX { 2 * length + tail.len() } else { 0 };
+                let found = existing();
+                let end = Some(found.length + tail.len()).filter(|end| *end <= STRING_MAX);
+                let scratch = Self::of_string(found, end).scratch;
                 Self { payload: key.len() + tail.len() + 1, scratch, ..Self::default() }
             }
             Op::SetRange { part, .. } if part.is_empty() => Self::default(),
@@ -64,12 +65,9 @@ impl Cost {
             }
             Op::Bits { key, steps } => {
                 let (found, writes) = (existing(), steps.iter().any(BitStep::writes));
-                let is_certain = writes && steps.iter().all(|step| step.overflow != Overflow::Fail);
-                let found = Existing { is_exclusive: found.is_exclusive && is_certain, ..found };
                 let payload = if writes { key.len() + steps.len() } else { 0 };
                 Self { payload, ..Self::of_string(found, bits::grown_len(0, steps)) }
             }
-            Op::ExpireAt { .. } => Self { scratch: existing().length, ..Self::default() },
             Op::Assemble { length, .. } => {
                 // The image, and the row that is decoded from it.
                 let length = u32::try_from(*length).unwrap_or(u32::MAX) as usize;
@@ -86,7 +84,7 @@ impl Cost {
     fn of_string(existing: Existing, end: Option<usize>) -> Self {
         let Some(end) = end else { return Self::default() };
         let growth = end.saturating_sub(existing.length);
-        let is_in_place = growth == 0 && existing.is_exclusive;
+        let is_in_place = existing.length + growth <= existing.editable_length;
         let scratch = if is_in_place { 0 } else { 2 * existing.length + growth };
         Self { payload: 0, growth, scratch, least_length: end }
     }

@@ -144,8 +144,8 @@ fn a_short_write_is_refused_if_the_string_that_it_builds_does_not_fit() {
     let _snapshot = node.replica.store().snapshot(1_000);
     assert!(!node.writes(&set_bit("k", 1)));
     node.set_free(RESERVE / 2);
-    assert!(!node.writes(&expire("k", 99)) && node.writes(&expire("k", 1)));
-    assert_eq!(node.budget().take_refusals(), 5);
+    assert!(node.writes(&expire("k", 99)), "it shares the string");
+    assert_eq!(node.budget().take_refusals(), 4);
 }
 
 #[test]

@@ -52,6 +52,7 @@ impl Op<'_> {
                 Op::PutCollection { key: own(key), collection, expiry }
             }
             Self::Assemble { key, length } => Op::Assemble { key: own(key), length },
+            Self::Reinsert { key, planned } => Op::Reinsert { key: own(key), planned },
             Self::ChangeFieldExpiry { key, step } => {
                 Op::ChangeFieldExpiry { key: own(key), step: step.into_owned() }
             }

@@ -1,11 +1,9 @@
 //! A row of an overlay while an operation is applied to it: no lock, index, counter or subscriber depends on it.
 
-use std::sync::Arc;
-
 use crate::collection::Collection;
 use crate::event::{Cause, FieldChange};
 use crate::kind::Kind;
-use crate::row::Row;
+use crate::row::{IfShared, Row, StringEdit};
 use crate::row_slot::RowSlot;
 
 pub(super) struct OverlaySlot<'k> {
@@ -62,13 +60,15 @@ impl RowSlot for OverlaySlot<'_> {
         change: impl FnOnce(&mut Collection) -> R,
         _: impl FnOnce() -> Vec<FieldChange>,
     ) -> R {
-        let expires_at = self.row().and_then(Row::expires_at);
-        let mut collection =
-            self.row.take().and_then(Row::into_collection).unwrap_or_else(|| Arc::new(empty()));
-        let result = change(Arc::make_mut(&mut collection));
-        if !collection.is_empty() {
-            self.row = Some(Row::collection(self.version(), expires_at, self.key, collection));
-        }
+        let (result, row) =
+            Row::with_changed_collection(self.row.take(), (self.version(), self.key), empty, change);
+        self.row = row;
         result
+    }
+
+    fn change_string(&mut self, len: usize, change: impl FnMut(&mut StringEdit<'_>)) {
+        let old = self.row.take();
+        self.row =
+            Some(Row::with_changed_string(old, (self.version(), self.key), len, IfShared::Patch, change));
     }
 }

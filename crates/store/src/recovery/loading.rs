@@ -26,6 +26,7 @@ use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
 use crate::recovery::{LoggedOp, LoggedOps, swap};
+use crate::row_guard::CommitContext;
 use crate::row_image;
 use crate::store::Store;
 
@@ -428,11 +429,14 @@ fn read_entry<'l>(
 fn apply(store: &Store, copy: &TableReplica, mut home: TableId, bytes: &[u8]) -> Result<(), StoreError> {
     let (clock, entry) = entry::decode(bytes)?;
     if let Entry::Commit { time_ms, ops } | Entry::Switch { time_ms, ops, .. } = entry {
+        let mut outcome = None;
         for op in &ops {
+            let mut context = CommitContext::new(clock, time_ms, None);
+            context.follow(&op.op, outcome.take().as_ref());
             if let Op::Swap { with } = op.op {
                 home = swap::moved((op.table, with), home);
             } else if op.table == home {
-                store.reapply(copy, clock, time_ms, &op.op)?;
+                outcome = Some(store.reapply(copy, &mut context, &op.op)?);
             }
         }
     }

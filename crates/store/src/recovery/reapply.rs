@@ -5,7 +5,7 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::Reporting;
 use crate::lock::lock_indexes;
-use crate::op::Op;
+use crate::op::{Op, OpError, Outcome};
 use crate::row::Row;
 use crate::row_guard::{CommitContext, RowGuard};
 use crate::rows::Position;
@@ -20,24 +20,14 @@ impl Store {
     pub(crate) fn reapply(
         &self,
         copy: &TableReplica,
-        clock: u64,
-        time_ms: u64,
+        context: &mut CommitContext,
         op: &Op<'_>,
-    ) -> Result<(), StoreError> {
-        let mut context = CommitContext {
-            version: clock,
-            now_ms: time_ms,
-            keeping: None,
-            changes: Vec::new(),
-            report_all: false,
-            swaps: 0,
-            large: None,
-        };
+    ) -> Result<Result<Outcome, OpError>, StoreError> {
         let Some(key) = op.key() else {
             if matches!(op, Op::Clear) {
-                copy.clear_without_events(clock);
+                copy.clear_without_events(context.version);
             }
-            return Ok(());
+            return Ok(Ok(Outcome::Int(0)));
         };
         let at = copy.at(key);
         let any_disc_only = copy.is_disc_only();
@@ -48,18 +38,12 @@ impl Store {
         }
         let indexes = if any_disc_only { copy.indexes_to_update() } else { None };
         let mut indexes = lock_indexes(indexes.as_deref());
-        let mut guard = RowGuard {
-            copy,
-            shard,
-            indexes: &mut indexes,
-            at,
-            context: &mut context,
-            reporting: Reporting::Off,
-        };
-        // An operation that failed originally fails again and changes nothing, so ignore the result.
-        drop(apply(&mut guard, op));
+        let mut guard =
+            RowGuard { copy, shard, indexes: &mut indexes, at, context, reporting: Reporting::Off };
+        // An operation that failed originally fails again and changes nothing.
+        let outcome = apply(&mut guard, op);
         shard.release();
-        Ok(())
+        Ok(outcome)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The shared allocation of a row, behind a pointer of one word.
 //!
-//! The layout is a [`Prefix`] of 24 bytes, an [`Extension`] for a collection or a payload of 4 GiB, and the payload.
+//! The layout is a [`Prefix`] of 24 bytes, an [`Extension`] for a shared value or a payload of 4 GiB, and the payload.
 //! `triomphe::ThinArc` would need 40 bytes before the payload, which is a sixth more memory for a small key.
 //!
 //! Safety: `Prefix::len` and `Extension::len` never change, so they always give the layout with which the memory was
@@ -14,8 +14,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering, fence};
 
-use super::Header;
-use crate::collection::Collection;
+use super::{Header, Shared};
 use crate::freeing;
 
 /// The value of `Prefix::len` if an extension follows.
@@ -31,15 +30,17 @@ struct Prefix {
 
 struct Extension {
     len: usize,
-    collection: Option<Arc<Collection>>,
+    shared: Option<Shared>,
 }
 
 const _: () = assert!(size_of::<Prefix>() == 24 && align_of::<Extension>() <= align_of::<Prefix>());
 
 impl Drop for Extension {
     fn drop(&mut self) {
-        let large = self.collection.take_if(|collection| freeing::is_large(collection.len()));
-        if let Some(collection) = large.and_then(Arc::into_inner) {
+        if let Some(Shared::Collection(collection)) = self.shared.take()
+            && freeing::is_large(collection.len())
+            && let Some(collection) = Arc::into_inner(collection)
+        {
             let bytes = collection.memory();
             freeing::free(collection, bytes);
         }
@@ -50,15 +51,15 @@ impl Drop for Extension {
 pub(super) struct Allocation(NonNull<Prefix>);
 
 // SAFETY: It shares its parts as an `Arc` does, and they are all `Send` and `Sync`.
-unsafe impl Send for Allocation where (Header, Arc<Collection>): Send + Sync {}
+unsafe impl Send for Allocation where (Header, Shared): Send + Sync {}
 // SAFETY: Likewise.
-unsafe impl Sync for Allocation where (Header, Arc<Collection>): Send + Sync {}
+unsafe impl Sync for Allocation where (Header, Shared): Send + Sync {}
 
 /// The parts of an allocation that has one owner.
 pub(super) struct Unique<'a> {
     pub(super) header: &'a mut Header,
     /// `None` if there is no extension.
-    pub(super) collection: Option<&'a mut Option<Arc<Collection>>>,
+    pub(super) shared: Option<&'a mut Option<Shared>>,
     pub(super) payload: &'a mut [u8],
 }
 
@@ -76,9 +77,9 @@ fn layout(is_extended: bool, len: usize) -> Layout {
 impl Allocation {
     /// The payload is the concatenation of `parts`.
     #[inline]
-    pub(super) fn new(header: Header, collection: Option<Arc<Collection>>, parts: [&[u8]; 3]) -> Self {
+    pub(super) fn new(header: Header, shared: Option<Shared>, parts: [&[u8]; 3]) -> Self {
         let len = parts.iter().fold(0_usize, |len, part| len.saturating_add(part.len()));
-        let short_len = u32::try_from(len).ok().filter(|_| collection.is_none()).unwrap_or(EXTENDED);
+        let short_len = u32::try_from(len).ok().filter(|_| shared.is_none()).unwrap_or(EXTENDED);
         let is_extended = short_len == EXTENDED;
         let layout = layout(is_extended, len);
         // SAFETY: The layout is not empty. It has aligned space for the prefix, for the extension if one is written,
@@ -88,7 +89,7 @@ impl Allocation {
             let prefix = start.cast::<Prefix>();
             prefix.write(Prefix { count: AtomicU32::new(1), len: short_len, header });
             if is_extended {
-                prefix.add(1).cast().write(Extension { len, collection });
+                prefix.add(1).cast().write(Extension { len, shared });
             }
             let mut to = start.add(payload_offset(is_extended));
             for part in parts {
@@ -131,9 +132,9 @@ impl Allocation {
     }
 
     #[inline]
-    pub(super) fn collection(&self) -> Option<&Arc<Collection>> {
+    pub(super) fn shared(&self) -> Option<&Shared> {
         // SAFETY: As in `prefix`.
-        unsafe { self.extension()?.as_ref() }.collection.as_ref()
+        unsafe { self.extension()?.as_ref() }.shared.as_ref()
     }
 
     #[inline]
@@ -151,8 +152,8 @@ impl Allocation {
         let (extension, mut payload) = (self.extension(), self.payload_pointer());
         // SAFETY: The only owner is borrowed mutably, and the three parts do not overlap.
         unsafe {
-            let collection = extension.map(|mut extension| &mut extension.as_mut().collection);
-            Some(Unique { header: &mut self.0.as_mut().header, collection, payload: payload.as_mut() })
+            let shared = extension.map(|mut extension| &mut extension.as_mut().shared);
+            Some(Unique { header: &mut self.0.as_mut().header, shared, payload: payload.as_mut() })
         }
     }
 

@@ -24,7 +24,7 @@ impl Row {
 
     #[inline]
     fn expiring_hash(&self) -> Option<&Hash> {
-        if self.has_field_expiry() { Hash::of(self.as_collection()?) } else { None }
+        if self.has_field_expiry() { Hash::of(self.unpacked()?) } else { None }
     }
 
     /// The earliest time at which the row or one of its fields must be removed.

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::tokens::{Token, TokenReader, Tokens};
 use crate::collection::Collection;
 use crate::error::StoreError;
-use crate::row::{Row, Value};
+use crate::row::Row;
 
 const BYTES_TAG: u64 = 0;
 const COLLECTION_TAG: u64 = 1;
@@ -62,7 +62,8 @@ impl Iterator for Pieces {
 /// Puts each piece in `ready` and pauses, except for the last one, which it returns.
 async fn encode(row: Row, piece_bytes: usize, ready: Arc<Mutex<Vec<u8>>>) -> Vec<u8> {
     let (mut piece, mut start) = (Vec::new(), Vec::new());
-    for token in tokens(&row) {
+    let collection = row.as_collection();
+    for token in tokens(&row, collection.as_deref()) {
         start.clear();
         let rest = token.split(&mut start);
         for mut bytes in [&start[..], rest] {
@@ -78,13 +79,13 @@ async fn encode(row: Row, piece_bytes: usize, ready: Arc<Mutex<Vec<u8>>>) -> Vec
     piece
 }
 
-fn tokens(row: &Row) -> Tokens<'_> {
-    let (tag, value): (_, Tokens<'_>) = match row.value() {
-        Value::Bytes(body) => (BYTES_TAG, Box::new(std::iter::once(Token::Bytes(body)))),
-        Value::Collection(collection) => (COLLECTION_TAG, collection.tokens()),
+fn tokens<'r>(row: &'r Row, collection: Option<&'r Collection>) -> Tokens<'r> {
+    let (tag, value): (_, Tokens<'_>) = match collection {
+        None => (BYTES_TAG, Box::new(std::iter::once(Token::bytes(row.body())))),
+        Some(collection) => (COLLECTION_TAG, collection.tokens()),
     };
     let head = std::iter::once(Token::Number(row.version())).chain(Token::option(row.expires_at()));
-    Box::new(head.chain([Token::Bytes(row.key()), Token::Number(tag)]).chain(value))
+    Box::new(head.chain([Token::bytes(row.key()), Token::Number(tag)]).chain(value))
 }
 
 /// Returns the length of a row's image. O(elements).
@@ -96,7 +97,7 @@ pub fn length(row: &Row) -> u64 {
         let rest = token.split(&mut start).len();
         (start.len() + rest) as u64
     };
-    tokens(row).map(length_of).sum()
+    tokens(row, row.as_collection().as_deref()).map(length_of).sum()
 }
 
 /// Decodes a row from arbitrary pieces, and releases each piece before it takes the next.
@@ -160,7 +161,7 @@ mod tests {
             let id = StreamId { ms, sequence: u64::MAX - ms };
             stream.push(id, &[b"field", element]);
             let consumer = group.touch_consumer(&element[..1], ms);
-            group.pending.insert(id, Pending { consumer, given_ms: ms, count: 2 });
+            group.put_pending(id, Pending { consumer, given_ms: ms, count: 2 });
         }
         stream.remove(StreamId { ms: 1, sequence: u64::MAX - 1 });
         stream.put_group(b"idle", Group::default());

@@ -8,7 +8,7 @@ pub(crate) enum Token<'a> {
     Number(u64),
     Score(f64),
     /// Bytes that are preceded by their length.
-    Bytes(&'a [u8]),
+    Bytes(Cow<'a, [u8]>),
     /// Values that are already encoded.
     Encoded(Vec<u8>),
 }
@@ -16,7 +16,11 @@ pub(crate) enum Token<'a> {
 /// The tokens of an image or of a part of it.
 pub(crate) type Tokens<'a> = Box<dyn Iterator<Item = Token<'a>> + Send + 'a>;
 
-impl Token<'_> {
+impl<'a> Token<'a> {
+    pub(crate) fn bytes(bytes: &'a [u8]) -> Self {
+        Self::Bytes(bytes.into())
+    }
+
     pub(crate) fn count(count: usize) -> Self {
         Self::Number(count as u64)
     }

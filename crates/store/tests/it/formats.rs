@@ -42,7 +42,7 @@ fn operations_keep_their_tags() {
         "0:Get 1:Put 2:Delete 3:DeleteObject 4:Counter 5:ExpireAt 6:Increment 7:IncrementFloat 8:Append \
          9:FieldPut 10:FieldDelete 11:FieldIncrement 12:FieldIncrementFloat 13:Clear 14:SetRange 15:Bits \
          16:PutCollection 17:Count 18:Swap 19:BoundedCounter 20:ChangeList 21:ChangeSet \
-         22:ChangeSortedSet 23:ChangeStream 24:Assemble 25:ChangeFieldExpiry 26:Named",
+         22:ChangeSortedSet 23:ChangeStream 24:Assemble 25:ChangeFieldExpiry 26:Named 27:Reinsert",
     );
     assert_tags::<FieldExpiryStep<'_>>("0:Set 1:Persist 2:Purge");
     assert_tags::<ListStep<'_>>("0:Push 1:Pop 2:Set 3:Insert 4:Remove 5:Trim");
@@ -51,7 +51,7 @@ fn operations_keep_their_tags() {
     assert_tags::<StreamStep<'_>>("0:Add 1:Delete 2:Trim 3:SetMetadata 4:Group");
     assert_tags::<GroupStep<'_>>(
         "0:Create 1:SetLast 2:Destroy 3:AddConsumer 4:RemoveConsumer 5:Read 6:Acknowledge 7:Claim \
-         8:ClaimAny 9:AutoClaim",
+         8:ClaimAny 9:AutoClaim 10:Poll",
     );
     assert_tags::<Check<'_>>(
         "0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused 8:Request 9:Pipeline \
@@ -89,7 +89,7 @@ fn values_keep_their_bytes_and_come_back_from_their_text_form() {
         // Version 9, no expiry, the key `k`, a collection.
         let bytes = [&[9, 0, 1, b'k', 1], image].concat();
         let row = row_image::decode(&bytes).unwrap();
-        let value = &**row.as_collection().unwrap();
+        let value = &*row.as_collection().unwrap();
         assert_eq!((value.type_name(), value.len()), (name, 1));
         assert_eq!(row_image::encode(&row, Vec::new()).unwrap(), bytes, "{name}");
         assert_eq!(Collection::from_term(&value.to_term()).as_ref(), (name != "bag").then_some(value));

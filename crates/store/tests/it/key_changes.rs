@@ -41,7 +41,7 @@ impl Side {
     /// The value and the expiry time under a key.
     fn state(&self, key: &[u8]) -> Option<(Vec<u8>, Option<Collection>, Option<u64>)> {
         let row = self.copy.read_including_expired(key).unwrap()?;
-        let collection = row.as_collection().map(|collection| (**collection).clone());
+        let collection = row.as_collection().as_deref().cloned();
         Some((
             if collection.is_some() { Vec::new() } else { row.body().to_vec() },
             collection,

@@ -35,7 +35,7 @@ pub(crate) struct ModelRow {
 
 impl ModelRow {
     pub(crate) fn of(row: &Row) -> Self {
-        let value = match row.as_collection().map(|collection| &**collection) {
+        let value = match row.as_collection().as_deref() {
             None => Value::Bytes(row.body().to_vec()),
             Some(Collection::Bag(bag)) => Value::Bag(bag.iter().map(<[u8]>::to_vec).collect()),
             Some(Collection::Hash(hash)) => {
@@ -45,7 +45,7 @@ impl ModelRow {
                 Value::Hash(hash.iter().map(pair).collect())
             }
             Some(Collection::List(list)) => Value::List(list.iter().map(<[u8]>::to_vec).collect()),
-            Some(Collection::Set(set)) => Value::Set(set.iter().map(<[u8]>::to_vec).collect()),
+            Some(Collection::Set(set)) => Value::Set(set.iter().map(Vec::from).collect()),
             Some(Collection::SortedSet(set)) => {
                 Value::SortedSet(set.iter().map(|(member, score)| (member.to_vec(), score)).collect())
             }

@@ -39,11 +39,11 @@ impl ModelStream {
     pub(crate) fn of(stream: &Stream) -> Self {
         let entries = stream.range(StreamId::MIN..=StreamId::MAX);
         let groups = stream.groups().map(|(name, group)| {
-            let pending = group.pending.iter().map(|(id, pending)| {
+            let pending = group.pending().iter().map(|(id, pending)| {
                 let to = pending.consumer.to_vec();
                 (*id, Given { to, at_ms: pending.given_ms, times: pending.count })
             });
-            let consumers = group.consumers.iter().map(|(name, ms)| (name.to_vec(), *ms)).collect();
+            let consumers = group.consumers().iter().map(|(name, of)| (name.to_vec(), of.seen_ms)).collect();
             (name.to_vec(), ModelGroup { last: group.last, pending: pending.collect(), consumers })
         });
         Self {

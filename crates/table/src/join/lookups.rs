@@ -10,13 +10,11 @@ use super::plan::{Place, Source};
 use super::reader::{Context, Reader};
 use crate::error::TableError;
 use crate::object::Object;
-use crate::query::{Comparison, MAX_SPANS, Query, Test, equal_counterpart};
+use crate::query::{Comparison, Query, Test, equal_counterpart};
 
-/// A query compares each record with its list of keys, so long lists pay off only if they save round trips.
-const REMOTE_KEYS_PER_QUERY: usize = 128;
-const LOCAL_KEYS_PER_QUERY: usize = 32;
-/// A string has two spans. With more values, a query would also read the index entries between them.
-const INDEX_VALUES_PER_QUERY: usize = MAX_SPANS / 2;
+/// A query compares each record with its list of values, so long lists pay off only if they save round trips.
+const REMOTE_VALUES_PER_QUERY: usize = 128;
+const LOCAL_VALUES_PER_QUERY: usize = 32;
 const CONCURRENT_QUERIES: usize = 16;
 
 #[derive(Default)]
@@ -62,11 +60,7 @@ impl Lookups {
     async fn open_readers(&mut self, source: &Source, context: &mut Context) -> Result<(), TableError> {
         let Place { attribute, typing, .. } = &source.on[0].0;
         let may_wait = source.table.is_remote() || source.table.needs_barrier();
-        let per_query = match attribute {
-            0 if may_wait => REMOTE_KEYS_PER_QUERY,
-            0 => LOCAL_KEYS_PER_QUERY,
-            _ => INDEX_VALUES_PER_QUERY,
-        };
+        let per_query = if may_wait { REMOTE_VALUES_PER_QUERY } else { LOCAL_VALUES_PER_QUERY };
         // A transaction runs one step at a time.
         let concurrency = if may_wait && context.transaction.is_none() { CONCURRENT_QUERIES } else { 1 };
         let mut opening = Vec::new();

@@ -12,9 +12,8 @@ use crate::query::key_bounds::encode;
 use crate::query::variants::{replace_twins, twins, variants};
 use crate::query::{Comparison, Test};
 
-/// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
-/// per type.
-pub(crate) const MAX_SPANS: usize = 16;
+/// The maximum number of combinations of values that are looked up in a composite index.
+const MAX_COMBINATIONS: usize = 4_096;
 /// The maximum number of atoms or strings in one value that get a separate span for each form. An atom equals
 /// the string with the same characters, but the two forms sort far apart. For any further atoms or strings,
 /// one wider span covers both forms.
@@ -36,8 +35,8 @@ impl Span {
         self.to.as_ref().is_some_and(|to| self.from >= *to)
     }
 
-    fn contains(&self, position: &[u8]) -> bool {
-        *self.from <= *position && self.to.as_ref().is_none_or(|to| *position < **to)
+    fn ends_after(&self, position: &[u8]) -> bool {
+        self.to.as_ref().is_none_or(|to| *position < **to)
     }
 
     /// Whether the span covers a single value.
@@ -156,9 +155,6 @@ impl Spans {
         sorted.sort_unstable_by(|one, other| one.from.cmp(&other.from));
         let touch = |before: &Span, after: &Span| before.to.as_ref().is_none_or(|to| after.from <= *to);
         join(&mut sorted, touch);
-        if sorted.len() > MAX_SPANS {
-            join(&mut sorted, |before, after| before.from.first() == after.from.first());
-        }
         Self(sorted)
     }
 
@@ -176,7 +172,15 @@ impl Spans {
                 (one, other) => one.as_ref().or(other.as_ref()).cloned(),
             },
         };
-        Self::new(self.0.iter().flat_map(|one| other.0.iter().map(move |other| both(one, other))))
+        Self::new(self.0.iter().flat_map(|one| {
+            let overlapping =
+                other.ending_after(&one.from).iter().take_while(|other| one.ends_after(&other.from));
+            overlapping.map(move |other| both(one, other))
+        }))
+    }
+
+    fn ending_after(&self, position: &[u8]) -> &[Span] {
+        &self.0[self.0.partition_point(|span| !span.ends_after(position))..]
     }
 
     /// The spans in a composite index whose further attributes have the spans `rest`, and the number of attributes
@@ -184,7 +188,7 @@ impl Spans {
     pub(crate) fn followed_by<'s>(&'s self, rest: impl Iterator<Item = &'s Self>) -> (Self, usize) {
         let (mut spans, mut last, mut attributes) = (self.0.clone(), self, 1);
         for next in rest {
-            if last.points().is_none() || spans.len() * next.0.len() > MAX_SPANS {
+            if last.points().is_none() || spans.len() * next.0.len() > MAX_COMBINATIONS {
                 break;
             }
             let within = |prefix: &Span, span: &Span| Span {
@@ -203,7 +207,7 @@ impl Spans {
     }
 
     pub(crate) fn contains(&self, position: &[u8]) -> bool {
-        self.0.iter().any(|span| span.contains(position))
+        self.ending_after(position).first().is_some_and(|span| *span.from <= *position)
     }
 
     /// Whether there is a lower bound and an upper bound.
@@ -304,12 +308,13 @@ mod tests {
     }
 
     #[test]
-    fn a_long_in_list_merges_into_one_span_per_type() {
+    fn each_value_of_a_long_list_has_its_own_spans() {
         let names = |count: i64| Test::In((0..count).map(|at| Term::from(format!("n{at:02}"))).collect());
         let few = Spans::of(&names(8));
         assert_eq!(few.points(), Some(16));
         let many = Spans::of(&names(60));
-        assert_eq!((many.0.len(), many.points()), (2, None));
+        assert_eq!((many.points(), many.intersection(&few)), (Some(120), few));
+        assert!(!many.contains(&bytes(&Term::from("n305"))));
         assert!(!many.contains(&bytes(&Term::from("a"))) && many.contains(&bytes(&Term::from("n30"))));
         assert_eq!(many.clone().hull().0.len(), 1);
         assert!(many.hull().contains(&bytes(&Term::from("a"))));

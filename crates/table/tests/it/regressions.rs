@@ -191,7 +191,7 @@ async fn a_write_into_a_bag_with_a_time_to_live_is_one_event() {
             None => table.write(record(1, value).as_ref()).await.unwrap(),
         }
         let Some(Event::Row { old, new: Some(new), .. }) = events.recv().await else { panic!("no event") };
-        let len = |row: &Row| match row.as_collection().map(|objects| &**objects) {
+        let len = |row: &Row| match row.as_collection().as_deref() {
             Some(Collection::Bag(bag)) => bag.len(),
             _ => 0,
         };

@@ -100,7 +100,7 @@ fn convert(
         }
         for row in block.rows() {
             let row = row.map_err(refused)?;
-            if !dialect.supports(row.value()) {
+            if !dialect.supports(&row.value()) {
                 return Err(CliError::Refused(format!(
                     "the hash {} in db{database} has expiring fields; {DIALECT_HINT}",
                     row.key().escape_ascii()

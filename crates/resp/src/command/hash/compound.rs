@@ -119,6 +119,7 @@ fn decide_set<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decisi
         let request = Request::parse(args, HSETEX_OPTIONS, 2)?;
         let row = rows.first().and_then(Option::as_ref);
         let stored = row.map(|row| hash(row).ok_or(error_reply::WRONG_TYPE)).transpose()?;
+        let stored = stored.as_deref();
         let fields = || request.rest.iter().step_by(2);
         let exists = |field| stored.is_some_and(|hash| hash.get(field).is_some());
         if request.has(if stored.is_some() { "NX" } else { "XX" })

@@ -20,6 +20,8 @@ const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 const HEADER_BYTES: usize = 16;
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
+/// The bytes of eight dense registers, which are processed together.
+const WORD_BYTES: usize = 6;
 const STALE_COUNT: i64 = i64::MIN;
 /// The size above which a value becomes dense: the default of `hll-sparse-max-bytes` in Redis.
 const MAX_SPARSE_BYTES: usize = 3_000;
@@ -117,6 +119,13 @@ impl Sketch<'_> {
         if let (Self::Sparse(used), Self::Dense(_)) = (&*self, other) {
             *self = Self::Dense(Cow::Owned(pack(used)));
         }
+        if let (Self::Dense(own), Self::Dense(other)) = (&mut *self, other) {
+            for (own, other) in own.to_mut().as_chunks_mut().0.iter_mut().zip(other.as_chunks().0) {
+                let highest = highest_ranks(word_of(own), word_of(other));
+                own.copy_from_slice(&highest.to_le_bytes()[..WORD_BYTES]);
+            }
+            return;
+        }
         other.for_each_used(|index, rank| {
             self.raise(index, rank);
         });
@@ -124,6 +133,12 @@ impl Sketch<'_> {
 
     pub(super) fn histogram(&self) -> Histogram {
         let mut histogram: Histogram = [0; 64];
+        if let Self::Dense(packed) = self {
+            for word in packed.as_chunks().0.iter().map(word_of) {
+                (0..WORD_BYTES * 8 / 6).for_each(|at| histogram[(word >> (6 * at) & 0x3f) as usize] += 1);
+            }
+            return histogram;
+        }
         self.for_each_used(|_, rank| histogram[usize::from(rank)] += 1);
         histogram[0] = REGISTERS as u32 - histogram.iter().sum::<u32>();
         histogram
@@ -153,6 +168,23 @@ impl Sketch<'_> {
 
 fn with_header(encoding: u8, payload: &[u8]) -> Vec<u8> {
     [MAGIC, &[encoding, 0, 0, 0][..], &STALE_COUNT.to_le_bytes()[..], payload].concat()
+}
+
+fn word_of(&[a, b, c, d, e, f]: &[u8; WORD_BYTES]) -> u64 {
+    u64::from_le_bytes([a, b, c, d, e, f, 0, 0])
+}
+
+/// The higher rank in each of the eight registers of two words.
+fn highest_ranks(one: u64, other: u64) -> u64 {
+    /// The lowest bit of every second register.
+    const ONES: u64 = 0x001_001_001_001;
+    let half = |shift: u32| {
+        let [one, other] = [one, other].map(|word| (word >> shift) & (ONES * 0x3f));
+        // The bit above a register is borrowed if the other rank is higher.
+        let is_highest = ((((one | ONES << 6) - other) >> 6) & ONES) * 0x3f;
+        (one & is_highest | other & !is_highest) << shift
+    };
+    half(0) | half(6)
 }
 
 /// Four registers share three bytes. Returns the offset of those bytes, their value, and the register's shift.

@@ -25,7 +25,7 @@ pub(in crate::command) fn dump<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> 
         Box::new(|row| match row {
             None => Reply::Null.into(),
             Some(row) => Reply::bulk(match row.as_collection() {
-                Some(collection) => dump_collection(collection),
+                Some(collection) => dump_collection(&collection),
                 None => dump_string(row.body()),
             })
             .into(),

@@ -87,7 +87,7 @@ fn finish_object(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -
 fn encoding(row: &Row) -> &'static str {
     /// The longest string that Redis keeps in one allocation with its header.
     const EMBEDDED: usize = 44;
-    match row.as_collection().map(|collection| &**collection) {
+    match row.as_collection().as_deref() {
         Some(Collection::Hash(hash)) if !hash.is_large() => "listpack",
         Some(Collection::List(_)) => "quicklist",
         Some(Collection::Stream(_)) => "stream",

@@ -1,11 +1,12 @@
 //! Commands that move or copy a value and its expiry to another key: `RENAME`, `RENAMENX`, `COPY`, `MOVE`.
 //!
-//! Strings are copied. Collections are shared copy-on-write, so their size does not affect the cost. The new
-//! row gets a new version.
+//! A rename within one replica moves the row. Otherwise the commit carries the value, which is copied if it is a string or
+//! if the commit is logged. The new row gets a new version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use mnemon_store::op::PlannedRow;
 use mnemon_store::{Cause, Expiry, KeyEvent, Op, Row, TableOp, When};
 use mnemon_table::Table;
 
@@ -22,8 +23,8 @@ const SAME: Answer = Answer::error("ERR source and destination objects are the s
 pub(in crate::command) fn copy_op<'a>(row: &Row, key: impl Into<Cow<'a, [u8]>>) -> Op<'a> {
     let key = key.into();
     let expiry = row.expires_at().map_or(Expiry::Never, Expiry::At);
-    match row.as_collection() {
-        Some(collection) => Op::PutCollection { key, collection: collection.clone(), expiry },
+    match row.to_collection() {
+        Some(collection) => Op::PutCollection { key, collection, expiry },
         None => Op::Put {
             key,
             body: row.body().to_vec().into(),
@@ -62,10 +63,12 @@ fn decide_rename<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>], only_n
     if from == to {
         return Decision::Answered(Answer::OK);
     }
-    Decision::reserving(table, row.body().len(), || {
+    let can_reinsert = table.can_reinsert();
+    Decision::reserving(table, if can_reinsert { 0 } else { row.body_len() }, || {
+        let reinsert = || Op::Reinsert { key: to.into(), planned: PlannedRow(Some(row.clone())) };
         let ops = vec![
             table.with_event(KeyEvent::RenameFrom, removed(from)),
-            table.with_event(KeyEvent::RenameTo, copy_op(row, to)),
+            table.with_event(KeyEvent::RenameTo, if can_reinsert { reinsert() } else { copy_op(row, to) }),
         ];
         if only_new {
             return Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::ONE));

@@ -74,10 +74,11 @@ fn plan_move<'a>(args: Args<'a>, decide: crate::command::Decide) -> Plan<'a> {
 
 fn decide_move<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) -> Decision<'a> {
     let [source, destination] = rows else { return Decision::Answered(Answer::NULL) };
-    let element = match of_row::<List>(source.as_ref()) {
+    let list = of_row::<List>(source.as_ref());
+    let element = match &list {
         Ok(None) => return Decision::Answered(Answer::NULL),
         Ok(Some(list)) => list.get(if from == End::First { 0 } else { -1 }),
-        Err(refusal) => return Decision::Answered(refusal),
+        Err(refusal) => return Decision::Answered(refusal.clone()),
     };
     if let Err(refusal) = of_row::<List>(destination.as_ref()) {
         return Decision::Answered(refusal);

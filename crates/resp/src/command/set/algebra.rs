@@ -1,5 +1,6 @@
 //! Unions, intersections and differences of sets.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use mnemon_store::collection::Set;
@@ -38,38 +39,38 @@ impl SetOperation {
 }
 
 /// Extracts the set from each row. Fails with `WRONGTYPE` if a row holds another type.
-fn sets(rows: &[Option<Row>]) -> Result<Vec<Option<&Set>>, Answer> {
+fn sets(rows: &[Option<Row>]) -> Result<Vec<Option<Cow<'_, Set>>>, Answer> {
     rows.iter().map(|row| of_row(row.as_ref())).collect()
 }
 
 /// The intersection, in the iteration order of the smallest set.
-fn common<'s>(sets: &[Option<&'s Set>]) -> impl Iterator<Item = &'s [u8]> {
-    let all: Option<Vec<&Set>> = sets.iter().copied().collect();
-    let all = all.unwrap_or_default();
-    let smallest = all.iter().copied().min_by_key(|set| set.len());
+fn common<'s>(sets: &'s [Option<Cow<'_, Set>>]) -> impl Iterator<Item = Cow<'s, [u8]>> {
+    let all: Option<Vec<&Set>> = sets.iter().map(Option::as_deref).collect();
+    let mut others = all.unwrap_or_default();
+    others.sort_by_key(|set| set.len());
+    let smallest = (!others.is_empty()).then(|| others.remove(0));
     let members = smallest.into_iter().flat_map(Set::iter);
-    members.filter(move |member| all.iter().all(|set| set.contains(member)))
+    members.filter(move |member| others.iter().all(|set| set.contains(member)))
 }
 
-fn joined(how: SetOperation, sets: &[Option<&Set>]) -> Set {
+fn joined(how: SetOperation, sets: &[Option<Cow<'_, Set>>]) -> Set {
     match how {
         SetOperation::Union => {
-            let largest = sets.iter().flatten().max_by_key(|set| set.len());
+            let present = || sets.iter().filter_map(Option::as_deref);
+            let largest = present().max_by_key(|set| set.len());
             // The clone shares its members with the largest set.
-            let mut union = largest.copied().cloned().unwrap_or_default();
-            let others = sets
-                .iter()
-                .flatten()
-                .filter(|set| largest.is_none_or(|largest| !std::ptr::eq(*largest, **set)));
-            for member in others.flat_map(|set| set.iter()) {
-                union.insert(member);
+            let mut union = largest.cloned().unwrap_or_default();
+            let others = present().filter(|set| largest.is_none_or(|largest| !std::ptr::eq(largest, *set)));
+            for member in others.flat_map(Set::iter) {
+                union.insert(&member);
             }
             union
         }
         SetOperation::Intersection => common(sets).collect(),
         SetOperation::Difference => {
             let [first, others @ ..] = sets else { return Set::default() };
-            let is_left = |member: &&[u8]| !others.iter().flatten().any(|other| other.contains(member));
+            let is_left =
+                |member: &Cow<'_, [u8]>| !others.iter().flatten().any(|other| other.contains(member));
             first.iter().flat_map(|first| first.iter()).filter(is_left).collect()
         }
     }
@@ -77,6 +78,9 @@ fn joined(how: SetOperation, sets: &[Option<&Set>]) -> Set {
 
 fn combined_reply(how: SetOperation, outcomes: &mut Outcomes<'_>) -> Answer {
     match sets(&rows(outcomes)) {
+        Ok(sets) if how == SetOperation::Intersection => {
+            Reply::Set(common(&sets).map(Reply::bulk).collect()).into()
+        }
         Ok(sets) => Reply::Set(joined(how, &sets).iter().map(Reply::bulk).collect()).into(),
         Err(refusal) => refusal,
     }

@@ -1,9 +1,10 @@
 //! Unions, intersections and differences of sorted sets. A plain set counts as one in which every score is 1.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use mnemon_store::collection::{Collection, SortedSet};
-use mnemon_store::{KeyEvent, Row, Value};
+use mnemon_store::{KeyEvent, Row};
 use mnemon_table::Table;
 
 use super::{score, scored};
@@ -15,8 +16,11 @@ use crate::command::set::algebra::{SetOperation, counted};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-#[derive(Clone, Copy)]
+type Scored<'m> = (Cow<'m, [u8]>, f64);
+
+#[derive(Clone, Copy, Default)]
 enum Aggregate {
+    #[default]
     Sum,
     Min,
     Max,
@@ -35,6 +39,7 @@ impl Aggregate {
 }
 
 /// The options of a union, intersection or difference.
+#[derive(Default)]
 struct Join {
     weights: Vec<f64>,
     aggregate: Aggregate,
@@ -47,7 +52,7 @@ impl Join {
         let stores = at == 2;
         let keys = input_keys(args, at)?;
         let options = args.skip(at + 1 + keys.len());
-        let mut join = Self { weights: Vec::new(), aggregate: Aggregate::Sum, with_scores: false };
+        let mut join = Self::default();
         let mut place = 0;
         while let Some(option) = options.get(place) {
             place += 1;
@@ -83,50 +88,45 @@ impl Join {
     }
 
     fn joined(&self, how: SetOperation, inputs: &[Input<'_>]) -> SortedSet {
-        match how {
+        let mut members: Vec<Scored<'_>> = match how {
             SetOperation::Union => {
-                let mut scores: HashMap<&[u8], f64> = HashMap::new();
+                let mut scores = HashMap::new();
                 for (place, input) in inputs.iter().enumerate() {
-                    input.each(&mut |member, score| {
+                    for (member, score) in input.iter() {
                         let score = self.weigh(place, score);
                         let sum = scores.entry(member);
                         sum.and_modify(|sum| *sum = self.aggregate.of(*sum, score)).or_insert(score);
-                    });
+                    }
                 }
                 scores.into_iter().collect()
             }
-            SetOperation::Intersection => {
-                let mut common = SortedSet::default();
-                let smallest = inputs.iter().min_by_key(|input| input.len());
-                smallest.iter().for_each(|smallest| {
-                    smallest.each(&mut |member, _| {
-                        let scores = inputs
-                            .iter()
-                            .enumerate()
-                            .map(|(place, input)| input.score(member).map(|score| self.weigh(place, score)));
-                        let scores: Option<Vec<f64>> = scores.collect();
-                        let sum = scores.and_then(|scores| {
-                            scores.into_iter().reduce(|one, other| self.aggregate.of(one, other))
-                        });
-                        if let Some(sum) = sum {
-                            common.insert(member, sum);
-                        }
-                    });
-                });
-                common
-            }
+            SetOperation::Intersection => self.common(inputs).collect(),
             SetOperation::Difference => {
-                let mut left = SortedSet::default();
-                if let [first, others @ ..] = inputs {
-                    first.each(&mut |member, score| {
-                        if !others.iter().any(|other| other.score(member).is_some()) {
-                            left.insert(member, score);
-                        }
-                    });
-                }
-                left
+                let [first, others @ ..] = inputs else { return SortedSet::default() };
+                first
+                    .iter()
+                    .filter(|(member, _)| others.iter().all(|other| other.score(member).is_none()))
+                    .collect()
             }
-        }
+        };
+        // A sorted set is built fastest in its own order.
+        members.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
+        members.iter().map(|(member, score)| (&**member, *score)).collect()
+    }
+
+    /// The intersection, in the iteration order of the smallest input.
+    fn common<'i>(&self, inputs: &'i [Input<'_>]) -> impl Iterator<Item = Scored<'i>> {
+        let smallest = inputs.iter().enumerate().min_by_key(|(_, input)| input.len());
+        let members =
+            smallest.into_iter().flat_map(|(at, input)| input.iter().map(move |member| (at, member)));
+        members.filter_map(|(at, (member, own))| {
+            let mut sum = None;
+            for (place, input) in inputs.iter().enumerate() {
+                let score = self.weigh(place, if place == at { own } else { input.score(&member)? });
+                sum = Some(sum.map_or(score, |sum| self.aggregate.of(sum, score)));
+            }
+            Some((member, sum?))
+        })
     }
 }
 
@@ -141,37 +141,36 @@ fn input_keys(args: Args<'_>, at: usize) -> Result<Args<'_>, Answer> {
 }
 
 /// A set or sorted set; `None` if the key does not exist.
-struct Input<'r>(Option<&'r Collection>);
+struct Input<'r>(Option<Cow<'r, Collection>>);
 
 impl<'r> Input<'r> {
     fn all(rows: &'r [Option<Row>]) -> Result<Vec<Self>, Answer> {
-        let input = |row: &'r Option<Row>| match row.as_ref().map(Row::value) {
-            None => Ok(Self(None)),
-            Some(Value::Collection(set @ (Collection::Set(_) | Collection::SortedSet(_)))) => {
-                Ok(Self(Some(set)))
-            }
-            Some(_) => Err(error_reply::WRONG_TYPE),
-        };
+        let is_set =
+            |value: &Cow<'_, Collection>| matches!(**value, Collection::Set(_) | Collection::SortedSet(_));
+        let set = |row: &'r Row| row.as_collection().filter(is_set).ok_or(error_reply::WRONG_TYPE);
+        let input = |row: &'r Option<Row>| row.as_ref().map(set).transpose().map(Self);
         rows.iter().map(input).collect()
     }
 
     fn len(&self) -> usize {
-        self.0.map_or(0, Collection::len)
+        self.0.as_deref().map_or(0, Collection::len)
     }
 
     fn score(&self, member: &[u8]) -> Option<f64> {
-        match self.0? {
+        match self.0.as_deref()? {
             Collection::Set(set) => set.contains(member).then_some(1.0),
             Collection::SortedSet(set) => set.score(member),
             _ => None,
         }
     }
 
-    fn each(&self, visit: &mut dyn FnMut(&'r [u8], f64)) {
-        match self.0 {
-            Some(Collection::Set(set)) => set.iter().for_each(|member| visit(member, 1.0)),
-            Some(Collection::SortedSet(set)) => set.iter().for_each(|(member, score)| visit(member, score)),
-            _ => {}
+    fn iter(&self) -> Box<dyn Iterator<Item = Scored<'_>> + '_> {
+        match self.0.as_deref() {
+            Some(Collection::Set(set)) => Box::new(set.iter().map(|member| (member, 1.0))),
+            Some(Collection::SortedSet(set)) => {
+                Box::new(set.iter().map(|(member, score)| (member.into(), score)))
+            }
+            _ => Box::new(std::iter::empty()),
         }
     }
 }
@@ -269,12 +268,6 @@ pub(in crate::command) fn zintercard<'a>(context: &Context<'_>, args: Args<'a>) 
             Ok(found) => found,
             Err(refusal) => return refusal,
         };
-        let mut count = 0;
-        if let Some(smallest) = inputs.iter().min_by_key(|input| input.len()) {
-            smallest.each(&mut |member, _| {
-                count += usize::from(inputs.iter().all(|input| input.score(member).is_some()));
-            });
-        }
-        number(count.min(limit))
+        number(Join::default().common(&inputs).take(limit).count())
     })
 }

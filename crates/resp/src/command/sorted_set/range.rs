@@ -181,7 +181,7 @@ pub(in crate::command) fn zrangestore<'a>(_: &Context<'_>, args: Args<'a>) -> Pl
         let found = of_row::<SortedSet>(rows.first().and_then(Option::as_ref));
         match found.and_then(|set| Ok((set, Query::parse(args, 3, None, false)?))) {
             Ok((set, query)) => {
-                let members = || set.into_iter().flat_map(|set| set.range(query.ranks(set)));
+                let members = || set.iter().flat_map(|set| set.range(query.ranks(set)));
                 // A sorted set stores each member twice, with its score.
                 let bytes = members().map(|member| 2 * (member.0.len() + size_of_val(&member))).sum();
                 Decision::reserving(table, bytes, || {

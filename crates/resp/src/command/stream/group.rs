@@ -168,21 +168,20 @@ fn pending_filter(args: Args<'_>) -> Result<Option<PendingFilter>, Answer> {
 }
 
 fn summary(group: &Group) -> Answer {
-    let mut counts: std::collections::BTreeMap<&[u8], i64> = std::collections::BTreeMap::new();
-    group.pending.values().for_each(|pending| *counts.entry(&pending.consumer).or_default() += 1);
+    let counts = group.consumers().iter().map(|(name, consumer)| (&**name, consumer.count_pending()));
     let id = |found: Option<(&StreamId, _)>| found.map_or(Reply::Null, |(id, _)| id_reply(*id));
-    let count = |(name, count): (&[u8], i64)| {
+    let count = |(name, count): (&[u8], usize)| {
         Reply::Array(vec![Reply::bulk(name), Reply::Bulk(count.to_string().into_bytes())])
     };
-    let consumers = match counts.is_empty() {
+    let consumers = match group.pending().is_empty() {
         true => Reply::NullArray,
-        false => Reply::Array(counts.into_iter().map(count).collect()),
+        false => Reply::Array(counts.filter(|(_, count)| *count > 0).map(count).collect()),
     };
-    let len = Reply::Int(i64::try_from(group.pending.len()).unwrap_or(i64::MAX));
+    let len = Reply::Int(i64::try_from(group.pending().len()).unwrap_or(i64::MAX));
     Reply::Array(vec![
         len,
-        id(group.pending.get_min().map(|(id, _)| (id, ()))),
-        id(group.pending.get_max().map(|(id, _)| (id, ()))),
+        id(group.pending().get_min().map(|(id, _)| (id, ()))),
+        id(group.pending().get_max().map(|(id, _)| (id, ()))),
         consumers,
     ])
     .into()
@@ -201,10 +200,13 @@ pub(in crate::command) fn xpending<'a>(context: &Context<'_>, args: Args<'a>) ->
         if pending_filter.from > pending_filter.to {
             return Reply::Array(Vec::new()).into();
         }
-        let wanted = group.pending.range(pending_filter.from..=pending_filter.to).filter(|(_, pending)| {
-            now_ms.saturating_sub(pending.given_ms) >= pending_filter.idle_ms
-                && pending_filter.consumer.as_ref().is_none_or(|consumer| **consumer == *pending.consumer)
-        });
+        let ids = pending_filter.from..=pending_filter.to;
+        let listed: &mut dyn Iterator<Item = _> = match &pending_filter.consumer {
+            Some(consumer) => &mut group.pending_of(consumer, ids),
+            None => &mut group.pending().range(ids),
+        };
+        let wanted =
+            listed.filter(|(_, pending)| now_ms.saturating_sub(pending.given_ms) >= pending_filter.idle_ms);
         let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
         let entries = wanted.take(pending_filter.count).map(|(id, pending)| {
             Reply::Array(vec![

@@ -1,6 +1,8 @@
 //! `XINFO`: information about a stream, its groups and their consumers.
 
-use mnemon_store::collection::{Group, Stream, StreamId};
+use std::sync::Arc;
+
+use mnemon_store::collection::{Consumer, Group, Stream, StreamId};
 
 use super::{entry_reply, id_reply};
 use crate::answer::Answer;
@@ -56,8 +58,8 @@ fn group_fields(stream: &Stream, name: &[u8], group: &Group) -> Vec<(&'static st
     let lag = lag(stream, group);
     vec![
         ("name", Reply::bulk(name)),
-        ("consumers", count(group.consumers.len())),
-        ("pending", count(group.pending.len())),
+        ("consumers", count(group.consumers().len())),
+        ("pending", count(group.pending().len())),
         ("last-delivered-id", id_reply(group.last)),
         ("entries-read", long(stream.facts().added.saturating_sub(lag as u64))),
         ("lag", count(lag)),
@@ -80,7 +82,7 @@ fn stream_fields(stream: &Stream) -> Vec<(&'static str, Reply)> {
 fn brief(stream: &Stream) -> Reply {
     let entry = |place| stream.nth(place).map_or(Reply::Null, |entry| entry_reply(&entry));
     let mut facts = stream_fields(stream);
-    facts.push(("groups", count(stream.groups().count())));
+    facts.push(("groups", count(stream.groups().len())));
     facts.push(("first-entry", entry(0)));
     facts.push(("last-entry", entry(stream.len().wrapping_sub(1))));
     map(facts)
@@ -89,7 +91,7 @@ fn brief(stream: &Stream) -> Reply {
 fn full(stream: &Stream, shown: usize) -> Reply {
     let entries = stream.range(StreamId::MIN..=StreamId::MAX).take(shown).map(|entry| entry_reply(&entry));
     let group = |(name, group): (&[u8], &Group)| {
-        let pending = group.pending.iter().take(shown).map(|(id, pending)| {
+        let pending = group.pending().iter().take(shown).map(|(id, pending)| {
             let facts = vec![
                 id_reply(*id),
                 Reply::bulk(&pending.consumer),
@@ -98,16 +100,15 @@ fn full(stream: &Stream, shown: usize) -> Reply {
             ];
             Reply::Array(facts)
         });
-        let consumer = |(name, seen_ms): (&std::sync::Arc<[u8]>, &u64)| {
-            let own = || group.pending.iter().filter(|(_, pending)| pending.consumer == *name);
-            let pending = own().take(shown).map(|(id, pending)| {
+        let consumer = |(name, consumer): (&Arc<[u8]>, &Consumer)| {
+            let pending = group.pending_of(name, ..).take(shown).map(|(id, pending)| {
                 Reply::Array(vec![id_reply(*id), long(pending.given_ms), long(pending.count)])
             });
             map(vec![
                 ("name", Reply::bulk(name)),
-                ("seen-time", long(*seen_ms)),
-                ("active-time", long(*seen_ms)),
-                ("pel-count", count(own().count())),
+                ("seen-time", long(consumer.seen_ms)),
+                ("active-time", consumer.active_ms.map_or(Reply::Int(-1), long)),
+                ("pel-count", count(consumer.count_pending())),
                 ("pending", Reply::Array(pending.collect())),
             ])
         };
@@ -117,9 +118,9 @@ fn full(stream: &Stream, shown: usize) -> Reply {
             ("last-delivered-id", id_reply(group.last)),
             ("entries-read", long(stream.facts().added.saturating_sub(lag as u64))),
             ("lag", count(lag)),
-            ("pel-count", count(group.pending.len())),
+            ("pel-count", count(group.pending().len())),
             ("pending", Reply::Array(pending.collect())),
-            ("consumers", Reply::Array(group.consumers.iter().map(consumer).collect())),
+            ("consumers", Reply::Array(group.consumers().iter().map(consumer).collect())),
         ])
     };
     let mut facts = stream_fields(stream);
@@ -129,16 +130,15 @@ fn full(stream: &Stream, shown: usize) -> Reply {
 }
 
 fn consumers(group: &Group, now_ms: u64) -> Reply {
-    let consumer = |(name, seen_ms): (&std::sync::Arc<[u8]>, &u64)| {
-        let own = group.pending.values().filter(|pending| pending.consumer == *name).count();
+    let consumer = |(name, consumer): (&Arc<[u8]>, &Consumer)| {
         map(vec![
             ("name", Reply::bulk(name)),
-            ("pending", count(own)),
-            ("idle", long(now_ms.saturating_sub(*seen_ms))),
-            ("inactive", long(now_ms.saturating_sub(*seen_ms))),
+            ("pending", count(consumer.count_pending())),
+            ("idle", long(now_ms.saturating_sub(consumer.seen_ms))),
+            ("inactive", consumer.active_ms.map_or(Reply::Int(-1), |ms| long(now_ms.saturating_sub(ms)))),
         ])
     };
-    Reply::Array(group.consumers.iter().map(consumer).collect())
+    Reply::Array(group.consumers().iter().map(consumer).collect())
 }
 
 /// `XINFO STREAM key [FULL [COUNT count]]`, `XINFO GROUPS key`, `XINFO CONSUMERS key group`, `XINFO HELP`

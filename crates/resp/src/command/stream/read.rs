@@ -123,6 +123,7 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
                 Ok(stream) => stream,
                 Err(refusal) => return refusal,
             };
+            let stream = stream.as_deref();
             let first = match id {
                 b"+" => stream.and_then(last_entry).map(|entry| entry.id()),
                 // `$` refers to the last entry, so there is nothing to read yet.
@@ -205,7 +206,11 @@ pub(in crate::command) fn xreadgroup<'a>(context: &Context<'_>, args: Args<'a>) 
             },
         };
         let (count, acknowledged) = (reading.count as u64, reading.acknowledged);
-        let step = GroupStep::Read { consumer: consumer.into(), behind, count, acknowledged };
+        let step = if behind.is_none() && context.database.has_newest_ops() {
+            GroupStep::Poll { consumer: consumer.into(), count, acknowledged }
+        } else {
+            GroupStep::Read { consumer: consumer.into(), behind, count, acknowledged }
+        };
         let op = Op::ChangeStream {
             key: key.into(),
             step: Box::new(StreamStep::Group { name: group.into(), step }),

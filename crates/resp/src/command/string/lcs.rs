@@ -60,7 +60,7 @@ fn answer(args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
         _ => None,
     };
     let (one, other) = (next(), next());
-    if [&one, &other].into_iter().flatten().any(|row| row.as_collection().is_some()) {
+    if [&one, &other].into_iter().flatten().any(|row| row.is_collection()) {
         return Answer::error("ERR The specified keys must contain string values");
     }
     let options = match options(args) {

@@ -20,16 +20,15 @@ pub(in crate::command) fn getrange<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<
 
 fn finish_getrange(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     let row = match outcome {
-        Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => return error_reply::WRONG_TYPE,
+        Ok(Outcome::Row(Some(row))) if row.is_collection() => return error_reply::WRONG_TYPE,
         Ok(Outcome::Row(Some(row))) => row,
         Ok(_) => return Reply::StaticBulk("").into(),
         Err(error) => return error_reply::from_string_error(error),
     };
     // The planner has already validated the bounds.
     let bound = |place| integer(arg(args, place)).unwrap_or_default();
-    let body = row.body();
-    match span(bound(2), bound(3), body.len() as i64) {
-        Some((first, last)) => Reply::bulk(body.get(first..=last).unwrap_or_default()).into(),
+    match span(bound(2), bound(3), row.body_len() as i64) {
+        Some((first, last)) => Reply::Bulk(row.part_of_body(first..last + 1).into()).into(),
         None => Reply::StaticBulk("").into(),
     }
 }

@@ -3,7 +3,7 @@
 use super::{Client, Node, check};
 
 #[test]
-fn a_consumer_is_created_by_a_delivery_or_a_history_read() {
+fn a_consumer_is_created_by_a_delivery_or_a_read() {
     check(
         &mut Node::new().client(),
         &[
@@ -11,8 +11,6 @@ fn a_consumer_is_created_by_a_delivery_or_a_history_read() {
             ("XGROUP CREATE x g 0", "+OK\r\n"),
             ("XCLAIM x g ada 0 5-5", "*0\r\n"),
             ("XAUTOCLAIM x g ada 0 0 JUSTID", "*3\r\n$3\r\n0-0\r\n*0\r\n*0\r\n"),
-            ("XGROUP SETID x g $", "+OK\r\n"),
-            ("XREADGROUP GROUP g ada STREAMS x >", "*-1\r\n"),
             ("XGROUP CREATECONSUMER x g ada", ":1\r\n"),
             ("XREADGROUP GROUP g alan STREAMS x 0", "*1\r\n*2\r\n$1\r\nx\r\n*0\r\n"),
             ("XGROUP CREATECONSUMER x g alan", ":0\r\n"),
@@ -87,4 +85,22 @@ fn scripts_cannot_read_streams_with_block() {
         let error = format!("-ERR {name} command is not allowed with BLOCK option from scripts\r\n");
         assert_eq!(client.say(&call), error);
     }
+}
+
+#[test]
+fn a_consumer_that_polls_an_empty_stream_is_listed_and_not_idle() {
+    let node = Node::new();
+    let mut client = node.client();
+    client.set_up(&["XGROUP CREATE s g 0 MKSTREAM"]);
+    client.say("XADD s * f v");
+    client.say("XREADGROUP GROUP g old STREAMS s >");
+    node.clock.advance(6_000);
+    for name in ["old", "new"] {
+        assert_eq!(client.say(&format!("XREADGROUP GROUP g {name} STREAMS s >")), "*-1\r\n");
+    }
+    node.clock.advance(5);
+    let reply = client.say("XINFO CONSUMERS s g");
+    let numbers = Vec::from_iter(reply.split("\r\n").filter_map(|line| line.strip_prefix(':')));
+    // The pending entries, idle time and inactive time of `new` and of `old`.
+    assert_eq!(numbers, ["0", "5", "-1", "1", "5", "6005"]);
 }

@@ -33,7 +33,7 @@ impl Formats for Bag {
     }
 
     fn tokens(&self) -> Tokens<'_> {
-        Box::new(std::iter::once(Token::count(self.len())).chain(self.iter().map(Token::Bytes)))
+        Box::new(std::iter::once(Token::count(self.len())).chain(self.iter().map(Token::bytes)))
     }
 
     fn read(from: &mut TokenReader<'_, '_>) -> Option<Self> {

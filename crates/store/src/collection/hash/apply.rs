@@ -1,5 +1,7 @@
 //! Applies field operations to the hashes of `db0`…`db15`.
 
+use std::borrow::Cow;
+
 use crate::apply::{condition_holds, elements, expiry_condition_holds};
 use crate::collection::{Collection, Hash};
 use crate::decimal;
@@ -7,7 +9,7 @@ use crate::event::FieldChange;
 use crate::op::{Bytes, FieldExpiryStep, Op, OpError, Outcome, When};
 use crate::row_slot::RowSlot;
 
-fn hash(slot: &impl RowSlot) -> Result<Option<&Hash>, OpError> {
+fn hash(slot: &impl RowSlot) -> Result<Option<Cow<'_, Hash>>, OpError> {
     elements::present(slot)
 }
 
@@ -31,7 +33,7 @@ pub(crate) fn put(
         return Ok(new);
     }
     let present = hash(slot)?;
-    let has = |field: &[u8]| present.is_some_and(|hash| hash.get(field).is_some());
+    let has = |field: &[u8]| present.as_ref().is_some_and(|hash| hash.get(field).is_some());
     let wanted: Vec<bool> = match when {
         When::Always => Vec::new(),
         _ => fields.iter().map(|(field, _)| condition_holds(when, has(field))).collect(),
@@ -82,7 +84,7 @@ fn set(slot: &mut impl RowSlot, field: &[u8], value: &str) {
 }
 
 pub(crate) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Result<i64, OpError> {
-    let present = match hash(slot)?.and_then(|hash| hash.get(field)) {
+    let present = match hash(slot)?.as_ref().and_then(|hash| hash.get(field)) {
         None => 0,
         Some(value) => decimal::parse_integer(value).ok_or(OpError::NotAnInteger)?,
     };
@@ -92,8 +94,7 @@ pub(crate) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Resul
 }
 
 pub(crate) fn increment_float(slot: &mut impl RowSlot, field: &[u8], by: &[u8]) -> Result<String, OpError> {
-    let present = hash(slot)?.and_then(|hash| hash.get(field)).unwrap_or(b"0");
-    let sum = decimal::add(present, by)?;
+    let sum = decimal::add(hash(slot)?.as_ref().and_then(|hash| hash.get(field)).unwrap_or(b"0"), by)?;
     set(slot, field, &sum);
     Ok(sum)
 }

@@ -107,7 +107,7 @@ impl Formats for Hash {
     fn tokens(&self) -> Tokens<'_> {
         let head = [Token::Number(self.is_large().into()), Token::count(self.stored_len())];
         let elements =
-            self.iter_stored().flat_map(|element| [element.field(), element.value()].map(Token::Bytes));
+            self.iter_stored().flat_map(|element| [element.field(), element.value()].map(Token::bytes));
         Box::new(head.into_iter().chain(elements))
     }
 

@@ -19,7 +19,7 @@ pub struct HashPage<'a> {
 }
 
 impl Hash {
-    /// Whether the hash has outgrown the single page that preserves insertion order.
+    /// Whether the hash has outgrown the packed form, which preserves insertion order.
     #[must_use]
     pub fn is_large(&self) -> bool {
         matches!(self.form, Form::Large(_))
@@ -38,7 +38,7 @@ impl Hash {
 
     fn stored_page(&self, position: u64, count: usize) -> HashPage<'_> {
         let pages = match &self.form {
-            Form::Small(page) => return HashPage { elements: page.iter().collect(), next: 0 },
+            Form::Small(_) => return HashPage { elements: self.iter_stored().collect(), next: 0 },
             Form::Large(pages) => pages,
         };
         let Some(from) = position.checked_mul(1 << DROPPED_HASH_BITS) else {
@@ -72,7 +72,7 @@ impl Hash {
             return self.iter().nth(place);
         }
         match &self.form {
-            Form::Small(page) => (place < page.len()).then(|| page.get(place)),
+            Form::Small(_) => self.iter_stored().nth(place),
             Form::Large(pages) => pages.nth(place),
         }
     }

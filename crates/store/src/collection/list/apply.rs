@@ -7,7 +7,8 @@ use crate::op::{ListStep, OpError, Outcome};
 use crate::row_slot::RowSlot;
 
 pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Outcome, OpError> {
-    let list: Option<&List> = present(slot)?;
+    let list = present::<List>(slot)?;
+    let list = list.as_deref();
     Ok(match step {
         ListStep::Push { end, elements, when } => {
             if !condition_holds(*when, list.is_some()) {
@@ -39,21 +40,22 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Out
         }
         ListStep::Insert { pivot, before, element } => {
             let Some(list) = list else { return Ok(Outcome::Int(0)) };
-            if !list.iter().any(|present| present == &**pivot) {
+            let Some(place) = list.iter().position(|present| present == &**pivot) else {
                 return Ok(Outcome::Int(-1));
-            }
+            };
             let len = change_elements(slot, |list: &mut List| {
-                list.insert_beside(pivot, *before, element);
+                list.insert(place + usize::from(!before), element);
                 list.len()
             });
             slot.wake();
             number(len)
         }
         ListStep::Remove { count, element } => {
-            if !list.is_some_and(|list| list.iter().any(|present| present == &**element)) {
-                return Ok(Outcome::Int(0));
+            let places = list.map(|list| list.occurrences(*count, element)).unwrap_or_default();
+            if !places.is_empty() {
+                change_elements(slot, |list: &mut List| list.remove(&places));
             }
-            number(change_elements(slot, |list: &mut List| list.remove(*count, element)))
+            number(places.len())
         }
         ListStep::Trim { start, stop } => {
             let Some(list) = list else { return Ok(Outcome::Changed(false)) };

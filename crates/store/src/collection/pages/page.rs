@@ -158,10 +158,6 @@ impl Page {
         Element { field, value }
     }
 
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = Element<'_>> + Clone {
-        (0..self.len()).map(|at| self.get(at))
-    }
-
     /// Returns the index of the first element for which `before` is false. All elements for which it is true
     /// must come first.
     pub(crate) fn partition_point(&self, before: impl Fn(Element<'_>) -> bool) -> usize {

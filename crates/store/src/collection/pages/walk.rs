@@ -26,11 +26,6 @@ impl<'a> Elements<'a> {
         elements
     }
 
-    /// Iterates over the elements of one page.
-    pub(crate) fn of_page(page: &'a Page) -> Self {
-        Self { page: Some(page), ..Self::default() }
-    }
-
     pub(super) fn below(root: &'a Branch) -> Self {
         let mut elements = Self::default();
         elements.above.push(root.children().iter());

@@ -6,7 +6,8 @@ use crate::op::{OpError, Outcome, SetStep};
 use crate::row_slot::RowSlot;
 
 pub(crate) fn change(slot: &mut impl RowSlot, step: &SetStep<'_>) -> Result<Outcome, OpError> {
-    let set: Option<&Set> = present(slot)?;
+    let set = present::<Set>(slot)?;
+    let set = set.as_deref();
     let has = |member: &[u8]| set.is_some_and(|set| set.contains(member));
     match step {
         SetStep::Add(members) => {

@@ -22,7 +22,7 @@ impl Formats for Set {
     type Image<'a> = Image<'a>;
 
     fn to_image(&self) -> Image<'_> {
-        Image { large: self.as_fields().is_large(), members: self.iter().map(Bytes::Borrowed).collect() }
+        Image { large: self.is_large(), members: self.iter().collect() }
     }
 
     fn from_image(image: Image<'_>) -> Self {
@@ -37,7 +37,7 @@ impl Formats for Set {
     }
 
     fn tokens(&self) -> Tokens<'_> {
-        let head = [Token::Number(self.as_fields().is_large().into()), Token::count(self.len())];
+        let head = [Token::Number(self.is_large().into()), Token::count(self.len())];
         Box::new(head.into_iter().chain(self.iter().map(Token::Bytes)))
     }
 
@@ -53,10 +53,10 @@ impl Formats for Set {
     }
 
     fn to_term(&self) -> Term {
-        tagged(Self::NAME, self.iter().map(binary))
+        tagged(Self::NAME, self.iter().map(|member| binary(&member)))
     }
 
     fn from_term(term: &Term) -> Option<Self> {
-        Some(bytes_of_terms(untagged(Self::NAME, term)?)?.iter().map(|member| &**member).collect())
+        Some(bytes_of_terms(untagged(Self::NAME, term)?)?.iter().collect())
     }
 }

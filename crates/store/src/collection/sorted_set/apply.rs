@@ -17,7 +17,8 @@ fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
 }
 
 pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
-    let set: Option<&SortedSet> = present(slot)?;
+    let set = present::<SortedSet>(slot)?;
+    let set = set.as_deref();
     match step {
         SortedSetStep::Add { members, when, score } => Ok(add(slot, members, *when, *score)),
         SortedSetStep::Increment { member, by, when, score } => {
@@ -76,12 +77,12 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Resul
 
 /// Sets the scores one by one in the order given, because a member may be listed more than once.
 fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWhen) -> Outcome {
-    let set: Option<&SortedSet> = present(slot).ok().flatten();
+    let set = present::<SortedSet>(slot).ok().flatten();
     let changes = |set: Option<&SortedSet>, new: f64, member: &[u8]| {
         let old = set.and_then(|set| set.score(member));
         (is_wanted(new, old, when, score) && old != Some(new)).then_some(old)
     };
-    if !members.iter().any(|(new, member)| changes(set, *new, member).is_some()) {
+    if !members.iter().any(|(new, member)| changes(set.as_deref(), *new, member).is_some()) {
         return Outcome::Integers(vec![Some(0), Some(0)]);
     }
     let (mut added, mut changed) = (0, 0);

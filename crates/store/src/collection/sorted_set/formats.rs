@@ -39,7 +39,7 @@ impl Formats for SortedSet {
 
     fn tokens(&self) -> Tokens<'_> {
         let head = [Token::Number(self.is_large().into()), Token::count(self.len())];
-        let members = self.iter().flat_map(|(member, score)| [Token::Score(score), Token::Bytes(member)]);
+        let members = self.iter().flat_map(|(member, score)| [Token::Score(score), Token::bytes(member)]);
         Box::new(head.into_iter().chain(members))
     }
 

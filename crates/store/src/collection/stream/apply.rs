@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::apply::condition_holds;
 use crate::apply::elements::{change as change_elements, number, present};
-use crate::collection::{Claim, Group, Stream, StreamId};
+use crate::collection::{Claim, Group, Pending, Stream, StreamId};
 use crate::op::{Claimed, Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
 use crate::row_slot::RowSlot;
 
@@ -26,7 +26,8 @@ fn resolve_id(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpErro
 
 pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<Outcome, OpError> {
     let now_ms = slot.now_ms();
-    let stream: Option<&Stream> = present(slot)?;
+    let stream = present::<Stream>(slot)?;
+    let stream = stream.as_deref();
     Ok(match step {
         StreamStep::Add { id, fields, trim, when } => {
             if !condition_holds(*when, stream.is_some()) {
@@ -75,7 +76,8 @@ fn change_group(
     step: &GroupStep<'_>,
     now_ms: u64,
 ) -> Result<Outcome, OpError> {
-    let stream: Option<&Stream> = present(slot)?;
+    let stream = present::<Stream>(slot)?;
+    let stream = stream.as_deref();
     let group = stream.and_then(|stream| stream.group(name));
     if let GroupStep::Create { last, with_stream } = step {
         if group.is_some() {
@@ -86,7 +88,7 @@ fn change_group(
         }
         change_elements(slot, |stream: &mut Stream| {
             let last = last.unwrap_or(stream.facts().last);
-            stream.put_group(name, Group { last, ..Group::default() });
+            stream.put_group(name, Group::after(last));
         });
         return Ok(Outcome::Changed(true));
     }
@@ -100,23 +102,20 @@ fn change_group(
         return if slot.row().is_none() { Err(OpError::Missing) } else { Ok(Outcome::Changed(is_there)) };
     }
     let group = group.ok_or(if stream.is_none() { OpError::Missing } else { OpError::NoGroup })?;
-    let has_news = || {
-        let next = group.last.next().zip(stream);
-        next.is_some_and(|(next, stream)| stream.place(next) < stream.len())
-    };
-    // A step that would change nothing is not a write, and a read with no new entries does not update the
-    // consumer's last-seen time.
+    // A step that would change nothing is not a write.
     let unchanged = match step {
-        GroupStep::Acknowledge(ids) if ids.iter().all(|id| !group.pending.contains_key(id)) => {
+        GroupStep::Acknowledge(ids) if ids.iter().all(|id| !group.pending().contains_key(id)) => {
             Some(Outcome::Int(0))
         }
-        GroupStep::RemoveConsumer(consumer) if !group.consumers.contains_key(&**consumer) => {
+        GroupStep::RemoveConsumer(consumer) if !group.consumers().contains_key(&**consumer) => {
             Some(Outcome::Int(0))
         }
-        GroupStep::AddConsumer(consumer) if group.consumers.contains_key(&**consumer) => {
+        GroupStep::AddConsumer(consumer) if group.consumers().contains_key(&**consumer) => {
             Some(Outcome::Changed(false))
         }
-        GroupStep::Read { behind: None, .. } if !has_news() => Some(Outcome::Entries(Vec::new())),
+        GroupStep::Read { behind: None, .. } if !stream.is_some_and(|stream| has_news(group, stream)) => {
+            Some(Outcome::Entries(Vec::new()))
+        }
         _ => None,
     };
     if let Some(outcome) = unchanged {
@@ -132,6 +131,10 @@ fn change_group(
     outcome.ok_or(OpError::NoGroup)
 }
 
+fn has_news(group: &Group, entries: &Stream) -> bool {
+    entries.nth(entries.len().wrapping_sub(1)).is_some_and(|newest| newest.id() > group.last)
+}
+
 /// Runs a step on an existing group.
 fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -> Outcome {
     match step {
@@ -144,27 +147,20 @@ fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -
             group.touch_consumer(consumer, now_ms);
             Outcome::Changed(true)
         }
-        GroupStep::RemoveConsumer(consumer) => {
-            let own = group.pending.iter().filter(|(_, pending)| *pending.consumer == **consumer);
-            let own: Vec<StreamId> = own.map(|(id, _)| *id).collect();
-            own.iter().for_each(|id| drop(group.pending.remove(id)));
-            group.consumers.remove(&**consumer);
-            number(own.len())
+        GroupStep::RemoveConsumer(consumer) => number(group.remove_consumer(consumer)),
+        GroupStep::Acknowledge(ids) => number(ids.iter().filter(|id| group.remove_pending(**id)).count()),
+        GroupStep::Poll { consumer, .. } if !has_news(group, entries) => {
+            group.record_poll(consumer, now_ms);
+            Outcome::Entries(Vec::new())
         }
-        GroupStep::Acknowledge(ids) => {
-            number(ids.iter().filter(|id| group.pending.remove(*id).is_some()).count())
-        }
-        GroupStep::Read { consumer, behind, count, acknowledged } => {
+        GroupStep::Poll { consumer, count, acknowledged }
+        | GroupStep::Read { consumer, behind: None, count, acknowledged } => {
             let consumer = group.touch_consumer(consumer, now_ms);
-            let count = usize::try_from(*count).unwrap_or(usize::MAX);
-            match behind {
-                None => {
-                    Outcome::Entries(deliver_new(group, entries, &consumer, count, *acknowledged, now_ms))
-                }
-                Some(behind) => {
-                    Outcome::Entries(redeliver(group, entries, &consumer, *behind, count, now_ms))
-                }
-            }
+            Outcome::Entries(deliver_new(group, entries, &consumer, *count, *acknowledged, now_ms))
+        }
+        GroupStep::Read { consumer, behind: Some(behind), count, .. } => {
+            group.touch_consumer(consumer, now_ms);
+            Outcome::Entries(redeliver(group, entries, consumer, *behind, *count, now_ms))
         }
         GroupStep::Claim { consumer, ids, claim, last } => {
             group.last = last.map_or(group.last, |last| last.max(group.last));
@@ -189,41 +185,39 @@ fn deliver_new(
     group: &mut Group,
     entries: &Stream,
     consumer: &Arc<[u8]>,
-    count: usize,
+    count: u64,
     acknowledged: bool,
     now_ms: u64,
 ) -> Entries {
     let Some(first) = group.last.next() else { return Vec::new() };
-    let new: Vec<StreamId> =
-        entries.range(first..=StreamId::MAX).take(count).map(|entry| entry.id()).collect();
-    for id in &new {
-        group.last = *id;
+    let mut delivered = Vec::new();
+    for entry in entries.range(first..=StreamId::MAX).take(usize::try_from(count).unwrap_or(usize::MAX)) {
+        group.last = entry.id();
         if !acknowledged {
-            let (consumer, given_ms) = (consumer.clone(), now_ms);
-            group.pending.insert(*id, crate::collection::Pending { consumer, given_ms, count: 1 });
+            group.put_pending(entry.id(), Pending { consumer: consumer.clone(), given_ms: now_ms, count: 1 });
         }
+        delivered.push((entry.id(), Some(entry.fields().map(Box::from).collect())));
     }
-    new.into_iter().map(|id| copied(entries, id)).collect()
+    delivered
 }
 
 /// Redelivers the entries that a consumer has not acknowledged.
 fn redeliver(
     group: &mut Group,
     entries: &Stream,
-    consumer: &Arc<[u8]>,
+    consumer: &[u8],
     behind: StreamId,
-    count: usize,
+    count: u64,
     now_ms: u64,
 ) -> Entries {
     let Some(first) = behind.next() else { return Vec::new() };
-    let own = group.pending.range(first..).filter(|(_, pending)| pending.consumer == *consumer);
-    let ids: Vec<StreamId> = own.take(count).map(|(id, _)| *id).collect();
-    for id in &ids {
-        if let Some(pending) = group.pending.get_mut(id) {
-            (pending.given_ms, pending.count) = (now_ms, pending.count + 1);
-        }
-    }
-    ids.into_iter().map(|id| copied(entries, id)).collect()
+    let own = group.pending_of(consumer, first..).take(usize::try_from(count).unwrap_or(usize::MAX));
+    let own = Vec::from_iter(own.map(|(id, pending)| (*id, pending.clone())));
+    let deliver = |(id, pending): (StreamId, Pending)| {
+        group.put_pending(id, Pending { given_ms: now_ms, count: pending.count + 1, ..pending });
+        copied(entries, id)
+    };
+    own.into_iter().map(deliver).collect()
 }
 
 /// Claims an entry. A deleted entry is removed from the pending list instead.
@@ -236,7 +230,7 @@ fn claimed(
     now_ms: u64,
 ) -> Option<Entry> {
     if entries.get(id).is_none() {
-        group.pending.remove(&id);
+        group.remove_pending(id);
         return None;
     }
     group.claim(id, consumer, claim, now_ms).then(|| copied(entries, id))
@@ -253,7 +247,7 @@ fn claim_any(
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     // Examine as many entries as Redis does, which bounds how long one call can block others.
     let looked_at: Vec<StreamId> =
-        group.pending.range(from..).take(count.saturating_mul(10)).map(|(id, _)| *id).collect();
+        group.pending().range(from..).take(count.saturating_mul(10)).map(|(id, _)| *id).collect();
     let (mut taken, mut deleted, mut next) = (Vec::new(), Vec::new(), None);
     for id in &looked_at {
         if taken.len() + usize::from(counts_deleted) * deleted.len() == count {
@@ -261,13 +255,13 @@ fn claim_any(
             break;
         }
         if entries.get(*id).is_none() {
-            group.pending.remove(id);
+            group.remove_pending(*id);
             deleted.push(*id);
         } else if group.claim(*id, consumer, claim, now_ms) {
             taken.push(copied(entries, *id));
         }
     }
     let behind = looked_at.last().and_then(|last| last.next());
-    let next = next.or_else(|| group.pending.range(behind?..).next().map(|(id, _)| *id));
+    let next = next.or_else(|| group.pending().range(behind?..).next().map(|(id, _)| *id));
     Outcome::Claimed(Box::new(Claimed { next: next.unwrap_or_default(), entries: taken, deleted }))
 }

@@ -52,7 +52,7 @@ impl Formats for Stream {
         let head = [last.ms, last.sequence, last_deleted.ms, last_deleted.sequence, added, self.len() as u64];
         let entries = self.range(StreamId::MIN..=StreamId::MAX).flat_map(|entry| {
             let head = [entry.id().ms, entry.id().sequence, entry.fields().count() as u64];
-            head.map(Token::Number).into_iter().chain(entry.fields().map(Token::Bytes))
+            head.map(Token::Number).into_iter().chain(entry.fields().map(Token::bytes))
         });
         let groups = self.groups().map(|(name, group)| {
             let encoded = encoding::append(&GroupImage::of(name, group), Vec::new());
@@ -127,8 +127,9 @@ impl Formats for Stream {
 
 /// `[name, last delivered ID, [[consumer, last seen], …], [[ID, consumer, delivery time, deliveries], …]]`
 fn group_term(name: &[u8], group: &Group) -> Term {
-    let consumers = group.consumers.iter().map(|(name, ms)| Term::list([binary(name), number_term(*ms)]));
-    let pending = group.pending.iter().map(|(id, of)| {
+    let consumers =
+        group.consumers().iter().map(|(name, of)| Term::list([binary(name), number_term(of.seen_ms)]));
+    let pending = group.pending().iter().map(|(id, of)| {
         Term::list([id_term(*id), binary(&of.consumer), number_term(of.given_ms), number_term(of.count)])
     });
     Term::list([binary(name), id_term(group.last), Term::list(consumers), Term::list(pending)])
@@ -136,16 +137,16 @@ fn group_term(name: &[u8], group: &Group) -> Term {
 
 fn parse_group(term: &Term) -> Option<(Vec<u8>, Group)> {
     let [name, last, consumers, pending] = elements(term)? else { return None };
-    let mut group = Group { last: parse_id(last)?, ..Group::default() };
+    let mut group = Group::after(parse_id(last)?);
     for consumer in elements(consumers)? {
         let [name, seen_ms] = elements(consumer)? else { return None };
         group.touch_consumer(&bytes_of_term(name)?, parse_number(seen_ms)?);
     }
     for entry in elements(pending)? {
         let [id, consumer, given_ms, count] = elements(entry)? else { return None };
-        let consumer = group.consumers.get_key_value(&*bytes_of_term(consumer)?)?.0.clone();
+        let consumer = group.consumers().get_key_value(&*bytes_of_term(consumer)?)?.0.clone();
         let pending = Pending { consumer, given_ms: parse_number(given_ms)?, count: parse_number(count)? };
-        group.pending.insert(parse_id(id)?, pending);
+        group.put_pending(parse_id(id)?, pending);
     }
     Some((bytes_of_term(name)?.into_owned(), group))
 }
@@ -183,25 +184,30 @@ struct GroupImage {
 
 impl GroupImage {
     fn of(name: &[u8], group: &Group) -> Self {
-        let places: HashMap<&Arc<[u8]>, u32> = group.consumers.keys().zip(0..).collect();
-        let pending = group.pending.iter().filter_map(|(id, pending)| {
+        let places: HashMap<&Arc<[u8]>, u32> = group.consumers().keys().zip(0..).collect();
+        let pending = group.pending().iter().filter_map(|(id, pending)| {
             Some((*id, *places.get(&pending.consumer)?, pending.given_ms, pending.count))
         });
         Self {
             name: name.to_vec(),
             last: group.last,
-            consumers: group.consumers.iter().map(|(name, ms)| (name.to_vec().into(), *ms)).collect(),
+            consumers: group
+                .consumers()
+                .iter()
+                .map(|(name, of)| (name.to_vec().into(), of.seen_ms))
+                .collect(),
             pending: pending.collect(),
         }
     }
 
     fn group(&self) -> Group {
-        let names: Vec<Arc<[u8]>> = self.consumers.iter().map(|(name, _)| (&***name).into()).collect();
-        let pending = self.pending.iter().filter_map(|(id, place, given_ms, count)| {
-            let consumer = names.get(*place as usize)?.clone();
-            Some((*id, Pending { consumer, given_ms: *given_ms, count: *count }))
-        });
-        let consumers = names.iter().cloned().zip(self.consumers.iter().map(|(_, ms)| *ms)).collect();
-        Group { last: self.last, pending: pending.collect(), consumers }
+        let mut group = Group::after(self.last);
+        let names = Vec::from_iter(self.consumers.iter().map(|(name, ms)| group.touch_consumer(name, *ms)));
+        for &(id, place, given_ms, count) in &self.pending {
+            if let Some(consumer) = names.get(place as usize).cloned() {
+                group.put_pending(id, Pending { consumer, given_ms, count });
+            }
+        }
+        group
     }
 }

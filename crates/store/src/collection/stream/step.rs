@@ -119,6 +119,16 @@ pub enum GroupStep<'a> {
         /// The options for claiming the entries.
         claim: Claim,
     },
+    /// Like a `Read` of new entries, but records the consumer and the time even if there are none. Needs format level 19.
+    Poll {
+        /// The consumer.
+        #[serde(borrow, with = "serde_bytes")]
+        consumer: Bytes<'a>,
+        /// The maximum number of entries.
+        count: u64,
+        /// Whether to treat the entries as already acknowledged.
+        acknowledged: bool,
+    },
 }
 
 impl StreamStep<'_> {
@@ -157,6 +167,9 @@ impl GroupStep<'_> {
             Self::RemoveConsumer(consumer) => GroupStep::RemoveConsumer(own(consumer)),
             Self::Read { consumer, behind, count, acknowledged } => {
                 GroupStep::Read { consumer: own(consumer), behind, count, acknowledged }
+            }
+            Self::Poll { consumer, count, acknowledged } => {
+                GroupStep::Poll { consumer: own(consumer), count, acknowledged }
             }
             Self::Acknowledge(ids) => GroupStep::Acknowledge(ids),
             Self::Claim { consumer, ids, claim, last } => {

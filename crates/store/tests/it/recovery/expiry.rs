@@ -41,7 +41,7 @@ fn field_expiry_is_replayed_from_a_checkpoint_at_any_step() {
         again.time.advance(10);
         let row = again.store().get(&again.copy(), b"h").unwrap();
         assert_eq!(row.read_version(), node.store().get(&node.copy(), b"h").unwrap().read_version());
-        let hash = Hash::of(row.as_collection().unwrap()).unwrap();
+        let hash = Hash::of_row(&row).unwrap();
         let found: Vec<_> =
             hash.iter().map(|of| (of.field()[0], of.value()[0], hash.expires_at(of.field()))).collect();
         assert_eq!(found, [(b'a', b'5', None), (b'e', b'5', Some(START_MS + 50)), (b'b', b'1', None)]);

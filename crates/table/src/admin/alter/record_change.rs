@@ -27,10 +27,7 @@ pub(crate) fn row_mapping(schema: Schema, change: RecordChange) -> RowMapping {
 
 /// The encoded records of a row.
 fn bodies(row: &Row) -> Vec<&[u8]> {
-    match row.value() {
-        Value::Collection(Collection::Bag(bag)) => bag.iter().collect(),
-        _ => vec![row.body()],
-    }
+    row.records().collect()
 }
 
 /// The new encoded records of each row.

@@ -1,6 +1,5 @@
 //! The writes of a closure. The commit writes the final row of each key, except in a bag, where it repeats the operations.
 
-use mnemon_store::collection::{Bag, CollectionType as _};
 use mnemon_store::{Cause, Expiry, Kind, Op, Row, TableOp, When};
 use mnemon_term::RecordRef;
 
@@ -86,7 +85,7 @@ impl Records<'_> {
             }
             return Ok(());
         }
-        let bag = row.as_ref().and_then(|row| Bag::of(row.as_collection()?));
+        let bag = row.as_ref().and_then(Row::as_bag);
         if bag.is_some_and(|bag| bag.contains(body)) {
             self.attempt.overlay.load(self.table.id(), key, row);
             self.change_bag(Op::DeleteObject { key: key.into(), body: body.into() });

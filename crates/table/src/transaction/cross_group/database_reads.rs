@@ -213,7 +213,7 @@ impl Date {
             None => version_then()?.is_none() && !store.may_have_been(copy, key, self.clock),
             Some(row) if row.version() > self.clock => false,
             // Fields of a hash may have expired.
-            Some(row) => row.as_collection().is_none() || version_then()? == Some(row.read_version()),
+            Some(row) => !row.is_collection() || version_then()? == Some(row.read_version()),
         };
         // Restored rows are older than the switch that has made them visible.
         Ok((is_unchanged && rows.since().max(copy.swapped()) <= self.clock).then_some(row))

@@ -40,6 +40,7 @@ impl Extent {
                 *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep
             }
             Op::PutCollection { expiry, .. } => *expiry != Expiry::Keep,
+            Op::Reinsert { .. } => true,
             _ => false,
         };
         if replaces && table.is_database() { Self::Location } else { Self::Whole }
@@ -204,7 +205,7 @@ impl Found {
     pub(super) fn new(row: Option<Row>, extent: Extent, used: &mut usize) -> Self {
         let Some(row) = row else { return Self::Absent };
         let bytes = row.memory();
-        let limit = if row.as_collection().is_some() { LARGE_COLLECTION_BYTES } else { LARGE_STRING_BYTES };
+        let limit = if row.is_collection() { LARGE_COLLECTION_BYTES } else { LARGE_STRING_BYTES };
         if extent == Extent::Small && bytes > limit {
             return Self::Large { version: row.read_version(), bytes };
         }

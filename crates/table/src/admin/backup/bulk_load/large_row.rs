@@ -2,6 +2,8 @@
 //!
 //! Until the last of them, the key holds an incomplete value, so the table should be hidden.
 
+use std::borrow::Cow;
+
 use mnemon_store::collection::End;
 use mnemon_store::op::{ListStep, ScoreWhen, SetStep, SortedSetStep};
 use mnemon_store::row_image::{Piece, Pieces};
@@ -77,7 +79,7 @@ fn by_elements<'r>(
 /// An element of any collection. Only hashes use `value`, and only sorted sets `score`.
 #[derive(Default)]
 struct Element<'r> {
-    name: &'r [u8],
+    name: Cow<'r, [u8]>,
     value: &'r [u8],
     score: f64,
 }
@@ -89,12 +91,12 @@ impl Element<'_> {
     }
 }
 
-/// The elements of a row, if they are its whole value.
+/// The elements of a row, if they are its whole value and not packed.
 fn elements(row: &Row) -> Option<Boxed<'_, Element<'_>>> {
-    let named = |name| Element { name, ..Element::default() };
-    Some(match &**row.as_collection()? {
+    let named = |name| Element { name: Cow::Borrowed(name), ..Element::default() };
+    Some(match &**row.unpacked()? {
         Collection::List(list) => Box::new(list.iter().map(named)),
-        Collection::Set(set) => Box::new(set.iter().map(named)),
+        Collection::Set(set) => Box::new(set.iter().map(|name| Element { name, ..Element::default() })),
         Collection::Bag(bag) => Box::new(bag.iter().map(named)),
         Collection::SortedSet(set) => {
             Box::new(set.iter().map(move |(name, score)| Element { score, ..named(name) }))
@@ -109,20 +111,20 @@ fn elements(row: &Row) -> Option<Boxed<'_, Element<'_>>> {
 /// The operations that add some of a row's [`elements`].
 fn add<'r>(row: &'r Row, batch: &[Element<'r>]) -> Vec<Op<'r>> {
     let (key, when) = (row.key().into(), When::Always);
-    let names = || batch.iter().map(|element| element.name.into()).collect();
-    vec![match row.as_collection().map(|collection| &**collection) {
+    let names = || batch.iter().map(|element| element.name.clone()).collect();
+    vec![match row.as_collection().as_deref() {
         Some(Collection::List(_)) => {
             Op::ChangeList { key, step: ListStep::Push { end: End::Last, elements: names(), when } }
         }
         Some(Collection::Set(_)) => Op::ChangeSet { key, step: SetStep::Add(names()) },
         Some(Collection::SortedSet(_)) => {
-            let members = batch.iter().map(|element| (element.score, element.name.into())).collect();
+            let members = batch.iter().map(|element| (element.score, element.name.clone())).collect();
             Op::ChangeSortedSet { key, step: SortedSetStep::Add { members, when, score: ScoreWhen::Always } }
         }
         Some(Collection::Hash(_)) => {
-            let fields = batch.iter().map(|element| (element.name.into(), element.value.into())).collect();
+            let fields = batch.iter().map(|element| (element.name.clone(), element.value.into())).collect();
             Op::FieldPut { key, fields, when }
         }
-        _ => return batch.iter().map(|record| put_body(row, record.name)).collect(),
+        _ => return batch.iter().map(|record| put_body(row, record.name.clone())).collect(),
     }]
 }

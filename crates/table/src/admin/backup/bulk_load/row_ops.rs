@@ -1,6 +1,7 @@
 //! The commits that write stored rows again. Each has a bounded size, so that it does not hold up its group.
 
-use mnemon_store::{Cause, Collection, Expiry, Limits, Op, Row, When};
+use mnemon_store::op::Bytes;
+use mnemon_store::{Cause, Expiry, Limits, Op, Row, When};
 
 /// The bytes that an operation takes besides its key and value, at most.
 const OP_OVERHEAD: usize = 32;
@@ -42,27 +43,22 @@ impl<'r> Batch<'r> {
 
 /// The operation that replaces the row with this key.
 pub(in crate::admin) fn put(row: &Row) -> Op<'_> {
-    match row.as_collection() {
-        Some(collection) => Op::PutCollection {
-            key: row.key().into(),
-            collection: collection.clone(),
-            expiry: expiry_of(row),
-        },
+    match row.to_collection() {
+        Some(collection) => Op::PutCollection { key: row.key().into(), collection, expiry: expiry_of(row) },
         None => put_body(row, row.body()),
     }
 }
 
 /// The operations that add the records of a bag's row to those under its key, or `None` for any other row.
 pub(in crate::admin) fn add_to_bag(row: &Row) -> Option<Box<dyn Iterator<Item = Op<'_>> + Send + '_>> {
-    let Collection::Bag(bag) = &**row.as_collection()? else { return None };
-    Some(Box::new(bag.iter().map(|body| put_body(row, body))))
+    Some(Box::new(row.as_bag()?.iter().map(|body| put_body(row, body))))
 }
 
 pub(in crate::admin) fn delete(key: &[u8]) -> Op<'_> {
     Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
 }
 
-pub(super) fn put_body<'r>(row: &'r Row, body: &'r [u8]) -> Op<'r> {
+pub(super) fn put_body<'r>(row: &'r Row, body: impl Into<Bytes<'r>>) -> Op<'r> {
     let (key, expiry) = (row.key().into(), expiry_of(row));
     Op::Put { key, body: body.into(), expiry, when: When::Always, over_bytes_only: false }
 }

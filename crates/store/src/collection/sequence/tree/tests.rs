@@ -1,4 +1,4 @@
-//! Tests a sequence against a vector and checks the shape of its tree.
+//! Tests a tree against a vector and checks its shape.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn random_changes_do_what_they_do_to_a_vector() {
             random ^= random << 17;
             (random % below.max(1) as u64) as usize
         };
-        let (mut sequence, mut model): (Sequence, Vec<Vec<u8>>) = Default::default();
+        let (mut sequence, mut model): (Tree, Vec<Vec<u8>>) = Default::default();
         let mut kept = Vec::new();
         for step in 0..4_000 {
             let len = model.len();
@@ -47,8 +47,8 @@ fn random_changes_do_what_they_do_to_a_vector() {
                 }
                 9 if step % 7 == 0 => {
                     let (from, to) = (next(len), next(len));
-                    sequence.remove_range(from, to);
                     if from < to {
+                        sequence.remove_range(from, to);
                         model.drain(from..to);
                     }
                     assert_eq!(sequence.len(), model.len());
@@ -56,7 +56,7 @@ fn random_changes_do_what_they_do_to_a_vector() {
                 }
                 _ if step > 2_000 || next(3) == 0 => {
                     let at = next(len);
-                    assert_eq!(sequence.remove(at), at < len);
+                    sequence.remove(at);
                     if at < len {
                         model.remove(at);
                     }
@@ -74,9 +74,13 @@ fn random_changes_do_what_they_do_to_a_vector() {
         kept.push((sequence, model));
         for (sequence, model) in kept {
             check(&sequence.root);
-            assert!(sequence.iter().eq(model.iter().map(Vec::as_slice)), "seed {seed}");
+            assert!(sequence.range(0..sequence.len()).eq(model.iter().map(Vec::as_slice)), "seed {seed}");
             let from = model.len() / 3;
-            assert!(sequence.iter_from(from).eq(model[from..].iter().map(Vec::as_slice)));
+            assert!(
+                sequence
+                    .range(from.min(sequence.len())..sequence.len())
+                    .eq(model[from..].iter().map(Vec::as_slice))
+            );
             assert_eq!(sequence.bytes, model.iter().map(Vec::len).sum::<usize>());
         }
     }
@@ -84,13 +88,13 @@ fn random_changes_do_what_they_do_to_a_vector() {
 
 #[test]
 fn pages_stay_filled_whatever_is_removed_and_however_short_elements_are() {
-    let mut thinned = Sequence::default();
+    let mut thinned = Tree::default();
     (0..20_000_u32).for_each(|at| thinned.insert(thinned.len(), &[&at.to_be_bytes(), &[0; 12]]));
     for place in (0..20_000).rev().filter(|place| place % 90 != 0) {
         thinned.remove(place);
     }
     assert!(pages(&thinned.root) < 20, "{}", pages(&thinned.root));
-    let mut empty = Sequence::default();
+    let mut empty = Tree::default();
     (0..5_000).for_each(|at| empty.insert(at / 2, &[b""]));
     check(&empty.root);
     assert!((20..100).contains(&pages(&empty.root)), "{}", pages(&empty.root));
@@ -98,7 +102,7 @@ fn pages_stay_filled_whatever_is_removed_and_however_short_elements_are() {
 
 #[test]
 fn pages_are_full_where_a_list_grows_at_its_ends() {
-    let (mut queue, mut stack) = (Sequence::default(), Sequence::default());
+    let (mut queue, mut stack) = (Tree::default(), Tree::default());
     for at in 0..50_000_u32 {
         queue.insert(queue.len(), &[&at.to_be_bytes(), &[0; 12]]);
         stack.insert(0, &[&at.to_be_bytes(), &[0; 12]]);
@@ -107,22 +111,24 @@ fn pages_are_full_where_a_list_grows_at_its_ends() {
         check(&sequence.root);
         assert!(pages(&sequence.root) <= 50_000 * 16 / page::BYTES + 10, "{}", pages(&sequence.root));
     }
-    assert_eq!(queue.partition_point(|element| element < &777_u32.to_be_bytes()[..]), 777);
-    assert_eq!(queue.partition_point(|_| true), 50_000);
-    assert_eq!(queue.partition_point(|_| false), 0);
-    while queue.remove(queue.len() / 2) {}
+    assert_eq!(queue.search(|_| None, |element| element < &777_u32.to_be_bytes()[..]), 777);
+    assert_eq!(queue.search(|_| None, |_| true), 50_000);
+    assert_eq!(queue.search(|_| None, |_| false), 0);
+    (0..queue.len()).rev().for_each(|last| queue.remove(last / 2));
     assert_eq!((queue.len(), queue.bytes, pages(&queue.root)), (0, 0, 1));
 }
 
 #[test]
 fn a_search_by_prefix_finds_what_a_plain_search_finds() {
-    let mut sequence = Sequence::default();
+    let mut sequence = Tree::default();
     for at in 0..20_000_u64 {
         // Equal prefixes span several pages.
         let prefix = (at * 7 % 50).to_be_bytes();
         let new = [prefix, (at * 7_919 % 10_007).to_be_bytes()].concat();
-        let position = sequence.partition_point_at(prefix, |element| element < &new[..]);
-        assert_eq!(position, sequence.partition_point(|element| element < &new[..]));
+        let sought = u64::from_be_bytes(prefix);
+        let position = sequence
+            .search(|other| (other != sought).then_some(other < sought), |element| element < &new[..]);
+        assert_eq!(position, sequence.search(|_| None, |element| element < &new[..]));
         sequence.insert(position, &[&new]);
         if at % 5 == 0 {
             sequence.remove(position / 2);
