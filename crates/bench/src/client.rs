@@ -79,40 +79,20 @@ impl Client {
     /// # Errors
     /// Fails at the first `HSET` that does not report a new field.
     pub(crate) fn fill_hash(&mut self, key: &str, fields: std::ops::Range<u64>) -> Result<(), Error> {
-        self.fill_collection("HSET", key, fields, |field| {
-            vec![format!("field:{field:012}").into_bytes(), vec![b'v'; VALUE_LEN]]
-        })
-    }
-
-    /// Runs `command` on `key` once for each number in `elements`. `words` returns the arguments that follow
-    /// the key.
-    ///
-    /// # Errors
-    /// Fails at the first reply that is not the expected integer.
-    pub(crate) fn fill_collection(
-        &mut self,
-        command: &'static str,
-        key: &str,
-        elements: std::ops::Range<u64>,
-        words: impl Fn(u64) -> Vec<Vec<u8>>,
-    ) -> Result<(), Error> {
         let mut requests = Vec::new();
-        let mut next = elements.start;
-        while next < elements.end {
-            let end = elements.end.min(next + BATCH);
+        let mut next = fields.start;
+        while next < fields.end {
+            let end = fields.end.min(next + BATCH);
             requests.clear();
-            for element in next..end {
-                let words = words(element);
-                let all =
-                    [command.as_bytes(), key.as_bytes()].into_iter().chain(words.iter().map(Vec::as_slice));
-                push_command(&mut requests, &all.collect::<Vec<_>>());
+            for field in next..end {
+                let field = format!("field:{field:012}");
+                push_command(&mut requests, &[b"HSET", key.as_bytes(), field.as_bytes(), &[b'v'; VALUE_LEN]]);
             }
             self.send(&requests)?;
             for _ in next..end {
-                // `RPUSH` replies with the list's length. The other commands reply 1.
                 let reply = self.line()?;
-                if reply != ":1" && !(command == "RPUSH" && reply.starts_with(':')) {
-                    return Err(Error::Reply { port: self.port, request: command, expected: ":1", reply });
+                if reply != ":1" {
+                    return Err(Error::Reply { port: self.port, request: "HSET", expected: ":1", reply });
                 }
             }
             next = end;

@@ -36,6 +36,9 @@ pub(crate) enum Error {
     /// An operation of the store, the layer below tables, failed.
     #[error(transparent)]
     Store(#[from] mnemon_store::StoreError),
+    /// SQLite, a peer that runs in this process, failed.
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
     /// An embedded measurement failed.
     #[error("{0}")]
     Embedded(String),

@@ -5,6 +5,7 @@
 //! one module; this file selects and runs them.
 
 mod backup;
+mod calls;
 mod client;
 mod clock;
 mod cluster;
@@ -25,6 +26,7 @@ mod otp;
 mod passive_clients;
 mod peer;
 mod process;
+mod queries;
 mod raw_clients;
 mod report;
 mod resp;
@@ -198,6 +200,16 @@ fn measure_in_process(
     {
         report.failed("join", "all", &error)?;
     }
+    if options.wants(Bench::Queries)
+        && let Err(error) = queries::run(options, report)
+    {
+        report.failed("queries", "all", &error)?;
+    }
+    if options.wants(Bench::Calls)
+        && let Err(error) = calls::run(options, report)
+    {
+        report.failed("calls", "all", &error)?;
+    }
     if options.wants(Bench::Servers)
         && let Err(error) = servers::run(options, report)
     {
@@ -293,7 +305,7 @@ fn measure_server(
             (Bench::Publish, _) => resp::publish::run(report, mnemon, peer, options.plan()),
             (Bench::Idle, _) => resp::idle::run(report, mnemon, peer, options.plan()),
             (Bench::Eviction, _) => eviction::run(report, mnemon, peer, valkey, options.plan()),
-            (Bench::Fields, _) => resp::fields::run(report, mnemon, peer, options.plan()),
+            (Bench::Fields, _) => resp::fields::run(report, mnemon, valkey.or(peer), options.plan()),
             (Bench::Disc, Presence::Present(generator)) => {
                 disc::over_resp::run(report, generator, mnemon, peer, options.plan())
             }

@@ -62,7 +62,7 @@ pub(crate) enum Bench {
     Idle,
     /// Resident bytes per key, compared with Redis
     Memory,
-    /// Resident bytes per element of a large collection, compared with Redis
+    /// Resident bytes per element of small and large collections, compared with Valkey or else Redis
     Fields,
     /// Hit rate of a cache with a memory limit, compared with Redis at equal resident memory
     Eviction,
@@ -94,6 +94,10 @@ pub(crate) enum Bench {
     Fetch,
     /// Joins of 100,000 with 10,000 records, compared with QLC over Mnesia
     Join,
+    /// Twenty queries on a million rows, compared with SQLite in memory
+    Queries,
+    /// Each call of the Rust library that returns little, on a thousand rows and on a million
+    Calls,
     /// Calls to durable servers on three nodes, compared with hand-written transactions
     Servers,
     /// Worst-case latency on ten million rows, and write latency during a scan

@@ -6,9 +6,10 @@ use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use mnemon_table::query::{Query, sort_order};
-use mnemon_table::{Catalog, Object, RecordScan, Table, TableError, limit_searches};
-use mnemon_term::TermRef;
+use mnemon_store::Kind;
+use mnemon_table::join::{AttributeRef, Expression, Join, Page, SortKey};
+use mnemon_table::query::Query;
+use mnemon_table::{Catalog, Object, Table, TableError, limit_searches};
 use serde::Deserialize;
 
 use crate::Caller;
@@ -19,6 +20,8 @@ use crate::route::{Shared, json};
 const LIMIT: usize = 50;
 /// The records up to the end of a page are held in memory.
 const END_MAX: usize = 10_000;
+/// The attributes that break ties in a bag.
+const TIES_MAX: usize = 64;
 const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Deserialize)]
@@ -74,23 +77,19 @@ async fn page(table: Arc<Table>, name: &str, wanted: &Wanted) -> Result<Records,
     let schema = Arc::clone(&table.schema());
     let query = Query::from_json(wanted.condition.as_deref().unwrap_or("{}").as_bytes(), &schema)?;
     let (count, is_descending) = (wanted.end() + 1, wanted.descending.is_some());
-    let found = match &wanted.sort {
-        Some(attribute) => {
-            let place = schema
-                .place_of(attribute)
-                .ok_or_else(|| unsupported("it has no such attribute to sort by"))?;
-            first_in_order(table, &query, (place, is_descending), count).await?
-        }
-        None => {
-            // A search of local rows never yields, and may read the whole table.
-            let (query, runtime) =
-                (query.limit(count).reverse(is_descending), tokio::runtime::Handle::current());
-            let search = mnemon_platform::spawn_blocking(move || {
-                mnemon_platform::block_on(&runtime, limit_searches(BYTES_MAX, table.select(&query)))
-            });
-            search.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))??
+    if wanted.sort.as_ref().is_some_and(|attribute| schema.place_of(attribute).is_none()) {
+        return Err(unsupported("it has no such attribute to sort by"));
+    }
+    let (sort, runtime) = (wanted.sort.clone(), tokio::runtime::Handle::current());
+    let search = async move {
+        match sort {
+            Some(attribute) => first_in_order(table, query, (&attribute, is_descending), count).await,
+            None => limit_searches(BYTES_MAX, table.select(&query.limit(count).reverse(is_descending))).await,
         }
     };
+    // A search of local rows never yields, and may read the whole table.
+    let search = mnemon_platform::spawn_blocking(move || mnemon_platform::block_on(&runtime, search));
+    let found = search.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))??;
     check_size(found.iter(), name)?;
     let to_text = |object: &Object| {
         let mut text = Vec::new();
@@ -114,40 +113,27 @@ fn check_size<'o>(objects: impl Iterator<Item = &'o Object>, table: &str) -> Res
     Err(TableError::Unsupported { table: table.to_owned(), cause })
 }
 
-fn attribute(object: &Object, place: u16) -> TermRef<'_> {
-    object.record().get(place.into()).unwrap_or(TermRef::NIL)
-}
-
-/// Scans the table for the first `count` matching records by one attribute, and then by key.
+/// The first `count` matching records by one attribute, and then by key.
 async fn first_in_order(
     table: Arc<Table>,
-    query: &Query,
-    (place, is_descending): (u16, bool),
+    query: Query,
+    (attribute, is_descending): (&str, bool),
     count: usize,
 ) -> Result<Vec<Object>, TableError> {
-    let (mut scan, mut first) = (RecordScan::matching(table.clone(), query.clone()), Vec::new());
     let schema = Arc::clone(&table.schema());
-    let with_order = |object: Object| {
-        let mut order = Vec::new();
-        for place in [place, 0] {
-            schema.collation(place).encode(attribute(&object, place), &mut order);
-        }
-        (order, object)
+    // In a bag, only all attributes together tell records apart.
+    let ties =
+        schema.attribute_names().into_iter().take(if schema.kind() == Kind::Bag { TIES_MAX } else { 1 });
+    let key = |name: &str| {
+        let by = Expression::Attribute(AttributeRef { input: 0, name: name.to_owned(), typing: None });
+        SortKey { by, is_descending }
     };
-    let compare = |(one_bytes, one): &(Vec<u8>, Object), (other_bytes, other): &(Vec<u8>, Object)| {
-        if schema.collation(place).is_plain() {
-            sort_order(attribute(one, place), attribute(other, place))
-                .then_with(|| one_bytes.cmp(other_bytes))
-        } else {
-            one_bytes.cmp(other_bytes)
-        }
+    let mut join = Join::new(table);
+    join.order = [key(attribute)].into_iter().chain(ties.map(key)).collect();
+    (join.inputs[0].filters, join.limit, join.max_bytes) = (vec![query], Some(count), 4 * BYTES_MAX);
+    let add = |found: &mut Vec<Object>, page: &Page| {
+        found.extend(page.rows().map(|row| row.record(0).clone()));
+        Ok(())
     };
-    while let Some(page) = scan.next_page().await? {
-        first.extend(page.into_iter().map(with_order));
-        first.sort_by(|one, other| if is_descending { compare(other, one) } else { compare(one, other) });
-        first.truncate(count);
-        check_size(first.iter().map(|(_, object)| object), &table.name())?;
-        tokio::task::yield_now().await;
-    }
-    Ok(first.into_iter().map(|(_, object)| object).collect())
+    join.open(None)?.collect(add).await
 }

@@ -156,15 +156,26 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
         Ok(Page { records: found.into_iter().take(size).map(|(_, value)| value).collect(), next })
     }
 
-    /// Counts the records of one instant by reading them.
+    /// Counts the records of one instant. It reads them if there is a condition, a cursor or a transaction, if the table is
+    /// a bag, or if records can expire or are skipped when unreadable.
     pub async fn count(&self) -> Result<u64, Error> {
+        if self.filter.is_none()
+            && self.options.after.is_none()
+            && self.options.within.is_none()
+            && !self.table.skips_unreadable
+            && self.table.schema().kind() != crate::Kind::Bag
+            && let Some(count) =
+                self.table.traced("count", pin!(self.table.untyped().count_unless_expiring())).await?
+        {
+            return Ok(count.min(self.at_most(usize::MAX) as u64));
+        }
         let mut unsorted = self.clone();
         if self.options.after.is_none() {
             unsorted.options.order.clear();
         }
         // Outside a transaction, each page of a sorted stream has its own snapshot.
         let has_one_state = self.options.within.is_some() || !unsorted.is_sorted();
-        if has_one_state && unsorted.explain()?.access == Access::Scan {
+        if has_one_state && matches!(unsorted.explain()?.access, Access::Scan | Access::Union(_)) {
             return unsorted.stream().try_fold(0, |count, _| ready(Ok(count + 1))).await;
         }
         Ok(self.read(unsorted.to_query()?, self.options.limit, |_, _| ()).await?.len() as u64)
@@ -188,7 +199,7 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
 
     /// Returns how the query would find its records, without reading any.
     pub fn explain(&self) -> Result<Explanation, Error> {
-        self.table.untyped().explain_query(&self.to_query()?)
+        self.table.untyped().explain_query(&self.to_query()?.limit(self.options.limit))
     }
 
     fn at_most(&self, records: usize) -> usize {
@@ -232,7 +243,9 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
         let (mut sorted, within) = (self.sorted()?, self.options.within.clone());
         match self.explain()?.access {
             _ if self.is_sorted() => {}
-            Access::Scan if within.is_none() => return Ok(streams::scan(sorted.table, sorted.query)),
+            Access::Scan | Access::Union(_) if within.is_none() => {
+                return Ok(streams::scan(sorted.table, sorted.query));
+            }
             // Any order will do, so take the one in which the records are found.
             Access::Index(name) => {
                 let key = |place| SortKey {

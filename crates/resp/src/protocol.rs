@@ -41,7 +41,7 @@ pub use limits::Limits;
 pub use reply::{Reply, Version};
 pub use request::{Parser, Progress};
 
-/// A double as text: C's `%.17g`, as Redis writes it.
+/// A double as Redis writes it.
 pub(crate) fn double_text(value: f64) -> Vec<u8> {
-    double::DoubleText::of(value).as_bytes().to_vec()
+    double::text_of(value).to_vec()
 }

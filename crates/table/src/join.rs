@@ -1,7 +1,7 @@
 //! Inner equality joins over several tables. `docs/reference/joins.md` states their consistency and limits.
 //!
-//! A [`Join`] is data. `plan` resolves its names and chooses a method for each table. A [`Cursor`] reads the first
-//! table in batches (`reader`), and passes each batch through one `stage` per further table. Rows that need grouping
+//! A [`Join`] is data. `plan` resolves its names and chooses a method for each table, in the order that
+//! `table_order` finds. A [`Cursor`] reads the first table in batches (`reader`, or `passes` if they are sorted), and passes each batch through one `stage` per further table. Rows that need grouping
 //! or sorting are then collected (`groups`, `sorter`).
 //!
 //! A join runs on the calling node and uses only queries and scans. Outside a transaction, they read the snapshots of
@@ -15,10 +15,12 @@ mod groups;
 mod lookups;
 mod memory;
 mod page;
+mod passes;
 mod plan;
 mod reader;
 mod sorter;
 mod stage;
+mod table_order;
 mod typing;
 
 pub use cursor::Cursor;

@@ -14,6 +14,7 @@ mod removal;
 mod rows;
 mod status;
 mod subscribers;
+pub(crate) mod union;
 pub(crate) mod view;
 mod writes;
 

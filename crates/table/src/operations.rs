@@ -70,6 +70,17 @@ impl TableVersion {
         counting.await
     }
 
+    /// Like [`exact_count`](Self::exact_count), but returns `None` if that may include expired rows.
+    ///
+    /// # Errors
+    /// Same as `exact_count`.
+    pub async fn count_unless_expiring(&self) -> Result<Option<u64>, TableError> {
+        if self.current_info().await?.expiring > 0 {
+            return Ok(None);
+        }
+        self.exact_count().await.map(Some)
+    }
+
     /// Like `LocalTable::info`, for the whole table on whichever nodes store it. Sends one request per
     /// partition.
     ///

@@ -12,6 +12,7 @@ use mnemon_store::{GroupId, Snapshot};
 
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::local::view::SnapshotView;
 use crate::object::Object;
 use crate::query::Query;
 use crate::router::Destination;
@@ -66,12 +67,16 @@ impl Pinned {
         }
     }
 
-    /// Runs a query on a remote or partitioned table, with one reply for each partition. The order is unspecified.
+    /// Runs a query, with one reply for each remote partition. Unless the query is sorted, the order is unspecified.
     pub(crate) async fn select(
         &self,
         table: &TableVersion,
         query: &Query,
     ) -> Result<Vec<Object>, TableError> {
+        if let Self::Replica(handle, snapshot) = self {
+            let rows = handle.first_version().local()?;
+            return selection::select(&mut SnapshotView::new(rows.store(), snapshot), rows, query);
+        }
         let (portable, mut found, mut bytes) = (selection::portable(table, query)?, Vec::new(), 0);
         for to in table.destinations_of_search(&portable)? {
             let part = self.read_at(table, to, Read::Select(portable.clone())).await?.objects()?;

@@ -21,6 +21,7 @@ mod plan;
 mod refinement;
 mod shape;
 mod sort;
+mod sorted_route;
 mod span;
 mod synonyms;
 mod translation;
@@ -33,6 +34,7 @@ pub use equality::equal;
 pub use explain::{Access, Explanation};
 pub(crate) use large_numbers::equal_counterpart;
 #[doc(hidden)]
+pub(crate) use large_numbers::may_be_misplaced;
 pub use large_numbers::sort_order;
 pub(crate) use operands::can_be_equal;
 pub use pattern::{Pattern, Slot};
@@ -41,6 +43,7 @@ pub(crate) use plan::{Planner, Route};
 pub(crate) use sort::Position;
 #[doc(hidden)]
 pub use sort::{Sort, SortKey};
+pub(crate) use sorted_route::SortedRoute;
 pub(crate) use span::Spans;
 pub use synonyms::Synonyms;
 
@@ -197,6 +200,16 @@ impl Query {
         self.bind(schema)?;
         sort.keys.iter().for_each(|key| self.names.add(key.place, schema));
         Ok(Self { sort: Some(Box::new(sort)), ..self })
+    }
+
+    /// Whether it is evident that every record matches.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unconditional(&self) -> bool {
+        fn is_true(condition: &Condition) -> bool {
+            matches!(condition, Condition::And(parts) if parts.iter().all(is_true))
+        }
+        self.refinement.is_none() && is_true(&self.condition)
     }
 
     pub(crate) fn sort(&self) -> Option<&Sort> {

@@ -81,7 +81,7 @@ impl RecordScan {
         if !transaction.has_snapshot_of(table).await? {
             return Ok(None);
         }
-        let rows = transaction.read_snapshot(table, |rows, _| MatchingRows::new(rows, query.clone()))?;
+        let rows = transaction.read_snapshot(table, |rows, at| MatchingRows::new(rows, at, query.clone()))?;
         let source = Some(Source::Transaction(transaction.clone(), rows));
         Ok(Some(Self { source, ..Self::matching(table.clone(), query.clone()) }))
     }
@@ -96,7 +96,11 @@ impl RecordScan {
         let source = match pinned {
             Pinned::Replica(handle, snapshot) => {
                 let rows = handle.first_version().local()?;
-                Some(Source::Replica(rows.kept(), snapshot.clone(), MatchingRows::new(rows, query.clone())?))
+                Some(Source::Replica(
+                    rows.kept(),
+                    snapshot.clone(),
+                    MatchingRows::new(rows, snapshot, query.clone())?,
+                ))
             }
             Pinned::Sessions(_) if !table.router.has_level(FormatLevel::SAFE_DEFAULTS) => return Ok(None),
             Pinned::Sessions(sessions) => {
@@ -126,7 +130,8 @@ impl RecordScan {
             // The snapshot is too recent to keep these rows.
             return Err(TableError::Transforming(rows.name()));
         }
-        Ok(Source::Replica(rows.kept(), Arc::new(snapshot), MatchingRows::new(rows, self.query.clone())?))
+        let matching = MatchingRows::new(rows, &snapshot, self.query.clone())?;
+        Ok(Source::Replica(rows.kept(), Arc::new(snapshot), matching))
     }
 
     /// The next records, which may be none, or `None` at the end. Do not call this again after an error.

@@ -1,21 +1,25 @@
 //! Runs a query: on the rows of a view, or on the records that other nodes have returned for it.
 
+mod first_records;
+mod trial;
+
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::{IndexId, Row, StoreError};
-use mnemon_term::{RecordRef, Term};
+use mnemon_store::{IndexId, Kind, Row, StoreError};
+use mnemon_term::RecordRef;
 
+use self::first_records::FirstRecords;
+use self::trial::Trial;
 use crate::RecordScan;
 use crate::error::TableError;
-use crate::local::LocalTable;
 use crate::local::found::Output;
 use crate::local::reading::{collect, find, spans_in};
-use crate::local::view::View;
+use crate::local::view::{View, Walk};
+use crate::local::{LocalTable, union};
 use crate::object::Object;
-use crate::query::{Position, Query, Route, Sort};
+use crate::query::{Planner, Query, Route, SortedRoute};
 use crate::router::remote::{Read, Reply};
 use crate::schema::Schema;
 use crate::search_limit;
@@ -28,8 +32,6 @@ pub(crate) fn select(
 ) -> Result<Vec<Object>, TableError> {
     loop {
         let selection = Selection::new(table, query)?;
-        // A query must not become too large because its index needs a rebuild.
-        view.set_unlimited(selection.query.meets_stale_order(&selection.schema));
         let found = selection.read(view, table);
         view.set_unlimited(false);
         // Retry if a transformation started or ended during the read, because attributes may have changed position.
@@ -85,10 +87,13 @@ pub(crate) fn select_trimmed(
 }
 
 /// The rows that a query has to examine.
-pub(crate) fn route(table: &LocalTable, query: &Query) -> Result<Route, TableError> {
+pub(crate) fn route(view: &mut impl View, table: &LocalTable, query: &Query) -> Result<Route, TableError> {
     let selection = Selection::new(table, query)?;
-    let indexed = selection.usable_indexes(table);
-    Ok(selection.query.planner(&selection.schema).with_indexes(&indexed).route(selection.query.condition()))
+    let (indexed, condition) = (selection.usable_indexes(table), selection.query.condition());
+    let planner = selection.query.planner(&selection.schema).with_indexes(&indexed);
+    let route = planner.route(condition);
+    let Some(branches) = planner.branches(condition, &route) else { return Ok(route) };
+    union::resolve(view, table, &branches, usize::MAX, |_| true)
 }
 
 /// Keeps the rows that have a matching record.
@@ -199,19 +204,77 @@ impl<'s> Selection<'s> {
     }
 
     fn read(&self, view: &mut impl View, rows: &LocalTable) -> Result<Vec<Object>, TableError> {
-        let indexed = self.usable_indexes(rows);
-        let (query, matches) = (&self.query, self.matcher());
+        let (query, indexed) = (&self.query, self.usable_indexes(rows));
         let planner = query.planner(&self.schema).with_indexes(&indexed);
         let route = planner.route(query.condition());
+        let branches = planner.branches(query.condition(), &route);
+        let sorted = query.sorted_route(&planner, &route).filter(|_| branches.is_none());
+        let narrow = Way { route, branches, sorted };
+        if let Some((limit, ordered)) = query.max_records().zip(self.alternative_to(&narrow, &planner)) {
+            // Trials have their own limits.
+            view.set_unlimited(true);
+            for budget in trial::BUDGETS.into_iter().filter(|budget| *budget > limit) {
+                for way in [&narrow, &ordered] {
+                    if let Some(found) = Trial::run(view, budget, |view| self.read_by(view, rows, way))? {
+                        return Ok(found);
+                    }
+                }
+            }
+        }
+        // A query must not become too large because its index needs a rebuild.
+        view.set_unlimited(query.meets_stale_order(&self.schema));
+        self.read_by(view, rows, &narrow)
+    }
+
+    /// A way that reads records in the order of the result, if `narrow` must read all that match.
+    fn alternative_to(&self, narrow: &Way, planner: &Planner<'_>) -> Option<Way> {
+        let is_union = narrow.branches.is_some();
+        let sorted = match (self.query.sort(), &narrow.route) {
+            _ if narrow.sorted.is_some() || self.query.max_records().is_none() => return None,
+            (None, _) if is_union && self.schema.kind() == Kind::OrderedSet => None,
+            (None, _) | (_, Route::Keys(_)) => return None,
+            (Some(_), _) => Some(self.query.sorted_route(planner, &Route::Scan)?),
+        };
+        Some(Way { route: Route::Scan, branches: None, sorted })
+    }
+
+    fn read_by(&self, view: &mut impl View, rows: &LocalTable, way: &Way) -> Result<Vec<Object>, TableError> {
+        let (query, matches) = (&self.query, self.matcher());
         let output = Output { limit: query.max_records(), reverse: query.is_reverse(), unused: &self.unused };
+        let route = match &way.branches {
+            Some(branches) => {
+                // In a set, any matching records will do, and each has one index entry.
+                let enough = output.limit.filter(|_| query.sort().is_none() && rows.kind() == Kind::Set);
+                let is_wanted =
+                    |row: &Row| row.records().any(|body| matches(RecordRef::trusted(body), row.version()));
+                union::resolve(view, rows, branches, enough.unwrap_or(usize::MAX), is_wanted)?
+            }
+            None => way.route.clone(),
+        };
         let Some(sort) = query.sort() else {
             return find(view, rows, route, output, matches);
         };
         let mut first = FirstRecords::new(self, sort);
-        if let Some((source, spans)) = planner.sorted_route(query.condition(), sort, &route) {
-            let read = spans_in(&source, spans, sort.ends_descending()).into_iter().try_for_each(|span| {
-                let found = collect(view, rows, &[span], output, &matches);
-                found.map(|found| found.into_iter().for_each(|object| first.offer(object)))
+        let offer = |first: &mut FirstRecords<'_>, record: RecordRef<'_>, version| {
+            if matches(record, version) {
+                first.offer_with(record, version, || Some(Object::own(record.to_record().ok()?, version)));
+            }
+        };
+        if let Some(SortedRoute { source, spans, reverse, is_exact }) = &way.sorted {
+            let mut spans = spans.iter().flat_map(|spans| spans_in(source, spans.clone(), *reverse));
+            let read = spans.try_for_each(|span| {
+                if *is_exact {
+                    let found = collect(view, rows, &[span], output, &matches);
+                    return found.map(|found| found.into_iter().for_each(|object| first.offer(object)));
+                }
+                view.walk(rows, &span, &mut |row| {
+                    let record = RecordRef::trusted(row.body());
+                    if first.are_all_before(record, row.version()) {
+                        return Walk::Stop;
+                    }
+                    offer(&mut first, record, row.version());
+                    Walk::On
+                })
             });
             // The index was dropped or is newer than the snapshot.
             if !matches!(read, Err(TableError::Store(StoreError::NoIndex { .. }))) {
@@ -219,73 +282,18 @@ impl<'s> Selection<'s> {
             }
         }
         find(view, rows, route, Output::default(), |record, version| {
-            if matches(record, version) {
-                first.offer_with(record, version, || Some(Object::own(record.to_record().ok()?, version)));
-            }
+            offer(&mut first, record, version);
             false
         })?;
         first.into_sorted()
     }
 }
 
-/// The first records of a sorted query. It holds no more than the query's limit and page size.
-struct FirstRecords<'s> {
-    selection: &'s Selection<'s>,
-    sort: &'s Sort,
-    after: Option<Position<'s>>,
-    records: BTreeMap<Position<'s>, Object>,
-    bytes: usize,
-    max_bytes: usize,
-}
-
-impl<'s> FirstRecords<'s> {
-    fn new(selection: &'s Selection<'s>, sort: &'s Sort) -> Self {
-        let after = (!sort.after.is_empty())
-            .then(|| sort.position(sort.after.iter().map(Term::view), &selection.schema));
-        Self {
-            selection,
-            sort,
-            after,
-            records: BTreeMap::new(),
-            bytes: 0,
-            max_bytes: search_limit::max_bytes(),
-        }
-    }
-
-    fn offer(&mut self, object: Object) {
-        self.offer_with(object.record(), object.version(), || Some(object.clone()));
-    }
-
-    /// Calls `keep` only if the record is among the first so far.
-    fn offer_with(&mut self, record: RecordRef<'_>, version: u64, keep: impl FnOnce() -> Option<Object>) {
-        if self.bytes > self.max_bytes {
-            return;
-        }
-        let (Selection { schema, query, unused, .. }, rebound) =
-            (self.selection, self.selection.rebound_for(version));
-        let values =
-            rebound.as_ref().and_then(Query::sort).unwrap_or(self.sort).values(record, schema.kind());
-        let (position, limit) =
-            (self.sort.position(values, schema), query.max_records().unwrap_or(usize::MAX));
-        let fits = self.records.len() < limit && self.bytes < query.page_bytes()
-            || self.records.last_key_value().is_some_and(|(last, _)| position < *last);
-        if fits
-            && self.after.as_ref().is_none_or(|after| position > *after)
-            && let Some(object) = keep()
-        {
-            let object = object.without(unused);
-            self.bytes += object.bytes();
-            self.bytes -= self.records.insert(position, object).map_or(0, |replaced| replaced.bytes());
-            while let Some((_, last)) = self.records.last_key_value()
-                && (self.records.len() > limit || self.bytes - last.bytes() >= query.page_bytes())
-            {
-                self.bytes -= last.bytes();
-                self.records.pop_last();
-            }
-        }
-    }
-
-    fn into_sorted(self) -> Result<Vec<Object>, TableError> {
-        search_limit::check(self.bytes).map(|()| self.records.into_values().collect())
-    }
+/// One way to read the records of a query.
+struct Way {
+    route: Route,
+    /// Narrower routes that together cover the condition.
+    branches: Option<Vec<Route>>,
+    /// Spans that are read instead of the route.
+    sorted: Option<SortedRoute>,
 }

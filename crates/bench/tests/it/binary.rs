@@ -189,7 +189,7 @@ fn walks_messages_idle_connections_and_fields_are_measured_on_both_sides() {
     assert!(output.status.success(), "{records:?}");
     let measured: Vec<&str> = records.iter().filter_map(|record| record["bench"].as_str()).collect();
     let others = ["walk", "walk", "publish", "publish", "idle"];
-    assert_eq!(measured, [&others[..], &["fields"; 5]].concat());
+    assert_eq!(measured, [&others[..], &["fields"; 18]].concat());
     let first = |record: &Value| match record["bench"].as_str().unwrap() {
         "walk" => ["mnemon_keys_per_second", "peer_keys_per_second"],
         "publish" => ["mnemon_delivered_per_second", "peer_delivered_per_second"],
@@ -204,7 +204,10 @@ fn walks_messages_idle_connections_and_fields_are_measured_on_both_sides() {
     let steps: Vec<u64> = records.iter().filter_map(|record| record["count"].as_u64()).collect();
     assert_eq!(steps, [1000, 10]);
     let kinds: Vec<&str> = records.iter().filter_map(|record| record["collection"].as_str()).collect();
-    assert_eq!(kinds, ["hash", "set", "integers", "sorted set", "list"]);
+    assert_eq!(
+        kinds,
+        ["hash", "set", "integers", "sorted set", "list", "stream"].map(|kind| [kind; 3]).concat()
+    );
     // Field and value take 58 bytes, and several times that would be implausible.
     assert!((58.0..400.0).contains(&figure(&records[5], "mnemon_bytes_per_field")), "{records:?}");
 }

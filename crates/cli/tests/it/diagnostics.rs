@@ -39,8 +39,13 @@ fn metric(node: &Running, name: &str) -> f64 {
 
 /// The newest slow operation with this name, and its time for `cause` as a share of its duration.
 fn slow(node: &Running, command: &str, cause: &str) -> (Value, f64) {
-    let found = list(node, "performance", "slow").into_iter().find(|slow| slow["command"] == command);
-    let found = found.unwrap_or_else(|| panic!("{command} is not in the slow log"));
+    let mut found = None;
+    // The report omits the nodes that do not answer in time.
+    wait_until(|| {
+        found = list(node, "performance", "slow").into_iter().find(|slow| slow["command"] == command);
+        found.is_some()
+    });
+    let found = found.expect("it was found");
     let us = |name: &str| found[name].as_f64().expect("it is a number");
     (found.clone(), us(cause) / us("took_us"))
 }

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use tokio::time::Instant;
 
 /// The timeout of a single wait, well above what a passing test needs.
@@ -193,9 +194,13 @@ impl Running {
         Client(stream)
     }
 
-    /// Sends a signal, by its name without `SIG`.
+    /// Sends a signal, by its name without `SIG`. For `STOP`, it waits until every thread has stopped.
     pub(crate) fn signal(&self, name: &str) {
         assert!(kill(name, self.child.id()), "SIG{name}");
+        if name == "STOP" {
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(Pid::from_child(&self.child)), options).expect("it is a child");
+        }
     }
 
     /// Waits for the process to exit and returns the rest of its stdout.

@@ -57,7 +57,7 @@ async fn records_with_a_new_variant_neither_stop_the_old_release_nor_shorten_its
     assert_eq!(skipping.dirty_select(&Query::all().limit(2)).unwrap(), [20, 21].map(old));
     assert!(matches!(
         (orders.find().all().await, orders.find().count().await),
-        (Err(Error::Term(_)), Err(Error::Term(_)))
+        (Err(Error::Term(_)), Ok(25))
     ));
     let readable = orders.find().skip_unreadable();
     let page = readable.page(3).await.unwrap();

@@ -39,8 +39,8 @@ const INTRODUCTION: &str = "# Commands
 
 This page is generated from the command table and its guide. Edit those, then regenerate it.
 
-Supported commands have the same replies and error messages as in Redis 7.0, over RESP2 and RESP3. The last column lists
-any differences. Unsupported commands are marked `no`. The databases `db0` to
+Supported commands have the same replies and error messages as in Redis 7.0, over RESP2 and RESP3, except that scores
+have their shortest form, as in Redis 7.2. The last column lists any other differences. Unsupported commands are marked `no`. The databases `db0` to
 `db15` hold strings, hashes, lists, sets, sorted sets and streams; everything else is a [table](#tables).
 
 These families are not supported at all:

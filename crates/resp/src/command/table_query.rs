@@ -115,8 +115,12 @@ pub(super) fn describe_access(access: Access) -> (&'static str, Reply) {
         Access::Keys => ("keys", Reply::Null),
         Access::KeyRange => ("key_range", Reply::Null),
         Access::Index(name) => ("index", Reply::bulk(name)),
-        Access::Scan => ("scan", Reply::Null),
         Access::Nothing => ("nothing", Reply::Null),
+        Access::Union(parts) => {
+            ("union", Reply::Array(parts.into_iter().map(|part| describe_access(part).1).collect()))
+        }
+        Access::Count => ("count", Reply::Null),
+        _ => ("scan", Reply::Null),
     }
 }
 

@@ -7,7 +7,7 @@
 use memchr::memchr2;
 
 use super::{
-    double::DoubleText,
+    double,
     reply::{Reply, Version},
 };
 
@@ -148,12 +148,12 @@ pub fn write_null_array(out: &mut Vec<u8>, version: Version) {
     });
 }
 
-/// Appends a double with 17 significant digits (C's `%.17g`, as Redis 7.0 does).
+/// Appends a double in its shortest form.
 pub fn write_double(out: &mut Vec<u8>, value: f64, version: Version) {
-    let text = DoubleText::of(value);
+    let text = double::text_of(value);
     match version {
-        Version::Resp2 => write_bulk(out, text.as_bytes()),
-        Version::Resp3 => write_line(out, b',', text.as_bytes()),
+        Version::Resp2 => write_bulk(out, &text),
+        Version::Resp3 => write_line(out, b',', &text),
     }
 }
 

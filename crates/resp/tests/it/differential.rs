@@ -37,6 +37,9 @@ type Command = Vec<Vec<u8>>;
 /// large hashes, random choices, and memory sizes.
 fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     let name = command[0].to_ascii_uppercase();
+    if equal_scores(ours, theirs) {
+        return true;
+    }
     if let Some(called) = commands::called(command) {
         return equal_lua_numbers(ours, theirs)
             || without_place(ours) == without_place(theirs)
@@ -77,6 +80,22 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
             sorted(ours) == sorted(theirs)
         }
         _ => is_large && sorted(ours) == sorted(theirs),
+    }
+}
+
+/// Whether two replies are equal, apart from the scores that Redis 7.0 prints with 17 digits instead of the fewest.
+fn equal_scores(ours: &Reply, theirs: &Reply) -> bool {
+    let number = |text: &[u8]| str::from_utf8(text).ok()?.parse::<f64>().ok().map(f64::to_bits);
+    match (ours, theirs) {
+        (Reply::Bulk(ours), Reply::Bulk(theirs))
+            if theirs.contains(&b'e') || theirs.len() > 17 && theirs.contains(&b'.') =>
+        {
+            ours == theirs || number(ours).is_some_and(|ours| Some(ours) == number(theirs))
+        }
+        (Reply::Array(ours), Reply::Array(theirs)) => {
+            ours.len() == theirs.len() && ours.iter().zip(theirs).all(|(one, other)| equal_scores(one, other))
+        }
+        _ => ours == theirs,
     }
 }
 

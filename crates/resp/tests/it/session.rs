@@ -19,6 +19,7 @@ mod listing;
 mod loading;
 mod memory;
 mod newer_options;
+mod planner;
 mod random;
 mod sort;
 mod sorted_set;
@@ -84,7 +85,7 @@ impl Client {
             Execution::Waiting(answering) => runtime()
                 .block_on(async { tokio::time::timeout(Duration::from_millis(10), answering).await })
                 .unwrap_or(Reply::NullArray.into()),
-            Execution::Behind(_) => panic!("this node has all rows"),
+            Execution::Behind(_) => panic!("this node has all rows, but {} waits", command[0].escape_ascii()),
         };
         answer.to_bytes(self.inner.version())
     }

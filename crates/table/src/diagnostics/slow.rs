@@ -6,7 +6,7 @@ use std::time::Duration;
 use mnemon_platform::waits::WaitTimes;
 use parking_lot::Mutex;
 
-use crate::query::{Access, Query};
+use crate::query::Query;
 use crate::table_version::TableVersion;
 
 /// The number of operations, and of query shapes, that are retained.
@@ -90,12 +90,6 @@ impl SlowLog {
 
 fn describe_plan(table: &TableVersion, query: &Query) -> String {
     let Ok(plan) = table.explain_query(query) else { return "unknown".to_owned() };
-    let access = match plan.access {
-        Access::Keys => "key lookup".to_owned(),
-        Access::KeyRange => "key range".to_owned(),
-        Access::Index(name) => format!("index {name}"),
-        Access::Scan => "full scan".to_owned(),
-        Access::Nothing => "nothing to read".to_owned(),
-    };
+    let access = plan.access.to_string();
     if plan.partitions > 1 { format!("{access} in {} partitions", plan.partitions) } else { access }
 }

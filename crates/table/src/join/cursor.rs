@@ -1,13 +1,17 @@
 //! Runs a join. Records are read only when the caller asks for the next page.
 
+use mnemon_term::Term;
+
 use super::batch::{BATCH_ROWS, Batch};
 use super::groups::Groups;
 use super::memory::{Memory, record_bytes};
 use super::page::{OwnedRow, Page, Rows};
+use super::passes::Pass;
 use super::plan::{Method, Plan, Source};
 use super::reader::{Context, Reader};
 use super::sorter::Sorter;
 use super::stage::Stage;
+use super::table_order::best_plan;
 use super::{Join, MAX_TABLES};
 use crate::boxed::Boxed;
 use crate::cancellation;
@@ -26,6 +30,8 @@ pub struct Cursor {
     limit: usize,
     context: Context,
     outer: Option<Reader>,
+    /// Reads the first table instead of `outer`.
+    pass: Option<Pass>,
     /// One stage for each table after the first.
     stages: Vec<Stage>,
     /// The rows that were grouped or sorted, and not yet returned.
@@ -46,11 +52,12 @@ impl Join {
         let limit = self.limit.unwrap_or(usize::MAX);
         Ok(Cursor {
             limit,
-            plan: Plan::new(self)?,
+            plan: best_plan(self)?,
             max_bytes: self.max_bytes,
             restarts_left: if transaction.is_some() { 0 } else { RESTARTS_MAX },
             context: Context { transaction, pinned: Vec::new(), memory: Memory::new(self.max_bytes) },
             outer: None,
+            pass: None,
             stages: (1..self.inputs.len()).map(|_| Stage::default()).collect(),
             collected: Vec::new().into_iter(),
             remaining: limit,
@@ -127,23 +134,40 @@ impl Cursor {
             }
             if self.remaining == 0 {
                 let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
-                return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
+                return Ok((!rows.is_empty()).then(|| self.page(Rows::Collected(rows))));
             }
             let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
             let rows = batch.rows().min(self.remaining);
             batch.positions.truncate(rows * batch.records.len());
             self.remaining -= rows;
-            Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
+            Ok(Some(self.page(Rows::Streamed(batch))))
         })
     }
 
+    fn page(&self, rows: Rows) -> Page {
+        Page { rows, columns: self.plan.columns.clone(), positions: self.plan.positions }
+    }
+
     async fn collect_rows(&mut self) -> Result<Vec<OwnedRow>, TableError> {
+        if self.plan.is_row_count()
+            && self.context.transaction.is_none()
+            && let Some(count) = self.plan.sources[0].table.count_unless_expiring().await?
+        {
+            return Ok(vec![OwnedRow {
+                records: Vec::new(),
+                values: vec![Term::unsigned(count.into()); self.plan.columns.len()],
+            }]);
+        }
         let mut sorter = Sorter { rows: Vec::new(), limit: self.remaining };
         let mut groups = self.plan.is_grouped.then(|| Groups::new(self.plan.columns.clone()));
-        while let Some(batch) = self.next_batch().await? {
-            match &mut groups {
-                Some(groups) => groups.add(&batch, &mut self.context.memory)?,
-                None => sorter.add(&batch, &self.plan, &mut self.context.memory)?,
+        for pass in 0..self.plan.passes.len().max(1) {
+            self.pass = self.plan.passes.get(pass).cloned();
+            while let Some(batch) = self.next_batch().await? {
+                self.pass.iter_mut().for_each(|pass| pass.count(&batch));
+                match &mut groups {
+                    Some(groups) => groups.add(&batch, &mut self.context.memory)?,
+                    None => sorter.add(&batch, &self.plan, &mut self.context.memory)?,
+                }
             }
         }
         if let Some(groups) = groups {
@@ -178,6 +202,10 @@ impl Cursor {
             self.pin().await?;
         }
         let source = &self.plan.sources[0];
+        if let Some(pass) = &mut self.pass {
+            let records = pass.next_page(source, &self.context).await?;
+            return Ok((!records.is_empty()).then(|| Batch::new(records)));
+        }
         let reader = match self.outer.take() {
             Some(reader) => reader,
             None => source.open(&mut self.context).await?,

@@ -11,7 +11,7 @@ use crate::table::Table;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Join {
-    /// The tables, in the order in which they are joined.
+    /// The tables. The planner may join them in another order.
     pub inputs: Vec<Input>,
     /// The values of each row. If some are aggregates, rows are grouped by the remaining ones. Without columns, a row
     /// consists of whole records.

@@ -4,18 +4,24 @@ use std::sync::Arc;
 
 use mnemon_term::{Term, TermRef};
 
+use super::MAX_TABLES;
 use super::batch::Batch;
 use super::plan::Column;
 use crate::object::Object;
 
 /// Consecutive rows of a join.
 #[derive(Debug)]
-pub struct Page(pub(super) Rows);
+pub struct Page {
+    pub(super) rows: Rows,
+    pub(super) columns: Arc<[Column]>,
+    /// The position of each input of the join in a row.
+    pub(super) positions: [usize; MAX_TABLES],
+}
 
 #[derive(Debug)]
 pub(super) enum Rows {
-    Streamed(Batch, Arc<[Column]>),
-    Collected(Vec<OwnedRow>, Arc<[Column]>),
+    Streamed(Batch),
+    Collected(Vec<OwnedRow>),
 }
 
 /// A row that outlives its batch.
@@ -28,18 +34,18 @@ pub(super) struct OwnedRow {
 /// One row of a [`Page`].
 #[derive(Clone, Copy, Debug)]
 pub struct Row<'p> {
-    rows: &'p Rows,
+    page: &'p Page,
     at: usize,
 }
 
 impl Page {
     /// The rows, in order.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = Row<'_>> {
-        let count = match &self.0 {
-            Rows::Streamed(batch, _) => batch.rows(),
-            Rows::Collected(rows, _) => rows.len(),
+        let count = match &self.rows {
+            Rows::Streamed(batch) => batch.rows(),
+            Rows::Collected(rows) => rows.len(),
         };
-        (0..count).map(move |at| Row { rows: &self.0, at })
+        (0..count).map(move |at| Row { page: self, at })
     }
 }
 
@@ -50,9 +56,9 @@ impl<'p> Row<'p> {
     /// If the join has no such column.
     #[must_use]
     pub fn value(self, column: usize) -> TermRef<'p> {
-        match self.rows {
-            Rows::Streamed(batch, columns) => batch.operand(self.at, &columns[column]),
-            Rows::Collected(rows, _) => rows[self.at].values[column].view(),
+        match &self.page.rows {
+            Rows::Streamed(batch) => batch.operand(self.at, &self.page.columns[column]),
+            Rows::Collected(rows) => rows[self.at].values[column].view(),
         }
     }
 
@@ -61,8 +67,7 @@ impl<'p> Row<'p> {
     /// # Panics
     /// If the join has no such column.
     pub fn with_loaded<R>(self, column: usize, read: impl FnOnce(TermRef<'_>) -> R) -> R {
-        let (Rows::Streamed(_, columns) | Rows::Collected(_, columns)) = self.rows;
-        let value = self.value(column);
+        let (columns, value) = (&self.page.columns, self.value(column));
         // The minimum of no values is `nil`, even if the attribute has a default.
         match columns[column].typing().filter(|_| !value.is_nil() || columns[column].function.is_none()) {
             Some(typing) => typing.with_loaded(value, read),
@@ -76,9 +81,10 @@ impl<'p> Row<'p> {
     /// If the row has no such record.
     #[must_use]
     pub fn record(self, input: usize) -> &'p Object {
-        match self.rows {
-            Rows::Streamed(batch, _) => batch.record(self.at, input),
-            Rows::Collected(rows, _) => &rows[self.at].records[input],
+        let input = self.page.positions[input];
+        match &self.page.rows {
+            Rows::Streamed(batch) => batch.record(self.at, input),
+            Rows::Collected(rows) => &rows[self.at].records[input],
         }
     }
 }

@@ -1,10 +1,13 @@
-//! The planner. It uses only schemas, so it needs no replica. It does not reorder tables.
+//! Plans a join in a given order of its tables. This uses only schemas, so it needs no replica.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use mnemon_store::Kind;
 use mnemon_term::{Collation, Term, TermRef};
 
+use super::passes::{Pass, passes_of};
+use super::table_order::best_plan;
 use super::{AttributeRef, Expression, Function, Input, Join, MAX_EXPRESSIONS, MAX_TABLES, Typing};
 use crate::error::TableError;
 use crate::query::{Access, Query, Test, can_be_equal, sort_order};
@@ -42,7 +45,7 @@ pub(super) struct Place {
     pub(super) attribute: u16,
     pub(super) typing: Arc<Typing>,
     /// Whether a Rust type or a collation determines its order.
-    has_own_order: bool,
+    pub(super) has_own_order: bool,
 }
 
 impl Place {
@@ -110,20 +113,30 @@ pub(super) struct Plan {
     pub(super) order: Vec<(usize, bool)>,
     pub(super) is_grouped: bool,
     pub(super) returns_records: bool,
+    /// The sorted reads of the first table. Without any, it is read whole.
+    pub(super) passes: Vec<Pass>,
+    /// The position of each input of the join among the sources.
+    pub(super) positions: [usize; MAX_TABLES],
 }
 
 impl Join {
-    /// Returns the plan for each table, without reading any records.
+    /// Returns the plan for each table, in the order in which they are joined.
     ///
     /// # Errors
     /// `BadQuery` if the definition is invalid; `Unsupported` for a Redis database.
     pub fn explain(&self) -> Result<Vec<Step>, TableError> {
-        Ok(Plan::new(self)?.sources.into_iter().map(|source| source.step).collect())
+        let mut plan = best_plan(self)?;
+        if plan.is_row_count() {
+            plan.sources[0].step.access = Access::Count;
+        } else if let (Some(pass), outer) = (plan.passes.first(), &mut plan.sources[0]) {
+            outer.step.access = outer.table.explain_query(&pass.query(outer)?)?.access;
+        }
+        Ok(plan.sources.into_iter().map(|source| source.step).collect())
     }
 }
 
 impl Plan {
-    pub(super) fn new(join: &Join) -> Result<Self, TableError> {
+    pub(super) fn as_written(join: &Join) -> Result<Self, TableError> {
         let equalities: usize = join.inputs.iter().map(|input| input.on.len()).sum();
         if !(1..=MAX_TABLES).contains(&join.inputs.len())
             || equalities + join.columns.len() + join.order.len() > MAX_EXPRESSIONS
@@ -154,17 +167,34 @@ impl Plan {
                 columns.push(column);
             }
         }
-        Ok(Self {
+        let plan = Self {
             sources,
             columns: columns.into(),
             order,
             is_grouped,
             returns_records: join.columns.is_empty(),
-        })
+            passes: Vec::new(),
+            positions: std::array::from_fn(|input| input),
+        };
+        Ok(Self { passes: passes_of(&plan, join.limit), ..plan })
+    }
+
+    /// Whether each column is the number of records in a single table, each of which is a row.
+    pub(super) fn is_row_count(&self) -> bool {
+        let [only] = self.sources.as_slice() else { return false };
+        self.is_grouped
+            && self.columns.iter().all(|column| column.place.is_none())
+            && only.filter.is_unconditional()
+            && only.schema.kind() != Kind::Bag
     }
 }
 
 impl Source {
+    /// Whether its filter needs only one read of a few keys.
+    pub(super) fn lists_its_keys(&self) -> bool {
+        matches!(self.step.access, Access::Keys | Access::Nothing)
+    }
+
     fn new(input: &Input, earlier: &[Self]) -> Result<Self, TableError> {
         let (table, name) = (input.table.clone(), input.table.name());
         if table.is_database() {

@@ -22,7 +22,23 @@ pub(super) struct Context {
     pub(super) memory: Memory,
 }
 
-/// A pass over the records that satisfy a query and the table's filter.
+impl Context {
+    /// Runs a query whose result must fit in the available memory.
+    pub(super) async fn select(&self, source: &Source, query: &Query) -> Result<Vec<Object>, TableError> {
+        let select = async {
+            match &self.transaction {
+                Some(transaction) => transaction.select(&source.table, query).await,
+                None => self.pinned[source.input].select(&source.table, query).await,
+            }
+        };
+        match limit_searches(self.memory.available(), select).await {
+            Err(TableError::SearchTooLarge(_)) => Err(self.memory.exceeded()),
+            found => found,
+        }
+    }
+}
+
+/// A read of the records that satisfy a query and the table's filter.
 pub(super) enum Reader {
     Scan(Box<RecordScan>),
     /// The result of a query, where a scan is not possible. Its remaining records count towards the memory limit.
@@ -41,18 +57,8 @@ impl Reader {
             return Self::scan(scan).await;
         }
         // The result is truncated only if it cannot be reserved.
-        let available = context.memory.available();
-        let query = query.limit(available / OVERHEAD_BYTES + 1);
-        let select = async {
-            match &context.transaction {
-                Some(transaction) => transaction.select(table, &query).await,
-                None => context.pinned[source.input].select(table, &query).await,
-            }
-        };
-        match limit_searches(available, select).await {
-            Err(TableError::SearchTooLarge(_)) => Err(context.memory.exceeded()),
-            found => Ok(Self::Selected(found?.into_iter())),
-        }
+        let query = query.limit(context.memory.available() / OVERHEAD_BYTES + 1);
+        Ok(Self::Selected(context.select(source, &query).await?.into_iter()))
     }
 
     async fn scan(mut scan: RecordScan) -> Result<Self, TableError> {
@@ -80,8 +86,10 @@ impl Reader {
                 (!page.is_empty()).then_some(page)
             }
         };
-        source.check_layout(&source.table.schema())?;
-        page.map(|page| source.admit(page)).transpose()
+        match page {
+            Some(page) => source.admit(page).map(Some),
+            None => source.check_layout(&source.table.schema()).map(|()| None),
+        }
     }
 }
 
@@ -102,7 +110,8 @@ impl Source {
     }
 
     /// Establishes the invariant of this module.
-    fn admit(&self, mut records: Vec<Object>) -> Result<Vec<Object>, TableError> {
+    pub(super) fn admit(&self, mut records: Vec<Object>) -> Result<Vec<Object>, TableError> {
+        self.check_layout(&self.table.schema())?;
         let since = self.table.current_schema_since();
         let is_stable = self.table.shape() == self.shape && self.shape.is_multiple_of(2);
         for object in &records {

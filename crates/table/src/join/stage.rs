@@ -17,7 +17,7 @@ use crate::error::TableError;
 use crate::object::Object;
 
 /// The assumed cost of one lookup, in scanned rows.
-const LOOKUP_COST: u64 = 8;
+pub(super) const LOOKUP_COST: u64 = 8;
 /// A lookup join that switches to a hash join may use one of this many parts of the available memory.
 const MEMORY_PARTS: usize = 4;
 

@@ -7,7 +7,7 @@ use mnemon_store::{Row, Scan, Snapshot, StoreError};
 
 use super::LocalTable;
 use super::reading::{SeenKeys, spans_in};
-use super::view::Span;
+use super::view::{SnapshotView, Span};
 use crate::error::TableError;
 use crate::query::{Query, Route};
 use crate::selection;
@@ -27,8 +27,9 @@ pub(crate) struct MatchingRows {
 }
 
 impl MatchingRows {
-    pub(crate) fn new(table: &LocalTable, query: Query) -> Result<Self, TableError> {
-        let (keys, spans) = match selection::route(table, &query)? {
+    pub(crate) fn new(table: &LocalTable, at: &Snapshot, query: Query) -> Result<Self, TableError> {
+        let (keys, spans) = match selection::route(&mut SnapshotView::new(table.store(), at), table, &query)?
+        {
             Route::Keys(keys) => (keys, Vec::new()),
             Route::Spans(source, spans) => (Vec::new(), spans_in(&source, spans, false).into_vec()),
             Route::Scan => (Vec::new(), vec![Span::all()]),

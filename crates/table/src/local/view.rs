@@ -10,6 +10,9 @@ use super::LocalTable;
 use crate::cancellation;
 use crate::error::TableError;
 
+/// A walk begins with a small page, because a limit often ends it there.
+const FIRST_PAGE_ROWS: usize = 12;
+
 /// A part of a table to walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
@@ -128,11 +131,14 @@ pub(crate) fn walk_pages(
     at: Option<&Snapshot>,
     visit: &mut dyn FnMut(&Row) -> Walk,
 ) -> Result<(), TableError> {
-    while let Some(page) = scan.next_page(store, copy, at).map_err(|refused| table.explain(refused))? {
-        if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
+    let mut page_rows = FIRST_PAGE_ROWS;
+    loop {
+        scan = scan.at_most(page_rows);
+        let page = scan.next_page(store, copy, at).map_err(|refused| table.explain(refused))?;
+        if page.is_none_or(|page| page.rows.iter().any(|row| visit(row) == Walk::Stop)) {
             return Ok(());
         }
         cancellation::check()?;
+        page_rows = page_rows.saturating_mul(4);
     }
-    Ok(())
 }

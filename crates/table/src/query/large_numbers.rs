@@ -44,6 +44,16 @@ pub fn sort_order(one: TermRef<'_>, other: TermRef<'_>) -> Ordering {
     })
 }
 
+/// Whether the standard order may disagree with [`sort_order`] about this value and another one that is not `nil`. It then
+/// holds for both.
+pub(crate) fn may_be_misplaced(value: TermRef<'_>) -> bool {
+    match value {
+        TermRef::Float(float) => float >= LARGE_MIN as f64,
+        TermRef::Atom(_) => value.compare(Term::unsigned(u128::MAX).view()).is_le(),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

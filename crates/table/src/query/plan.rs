@@ -1,6 +1,7 @@
 //! Access plans: the smallest part of a table that contains all records satisfying a condition.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use mnemon_store::{IndexId, Kind, Source};
@@ -9,7 +10,7 @@ use mnemon_term::Collation;
 use super::comparison::Comparisons;
 use super::key_bounds::KeyBounds;
 use super::span::Spans;
-use super::{Condition, MAX_NESTING, Sort};
+use super::{Condition, MAX_NESTING};
 use crate::schema::Schema;
 
 /// The part of a table to search. It contains all matching records and possibly others, so the caller must
@@ -148,7 +149,7 @@ impl<'p> Planner<'p> {
     }
 
     /// While an index is rebuilt, the store has it in two orders.
-    fn usable_indexes(&self) -> impl Iterator<Item = &IndexId> {
+    pub(super) fn usable_indexes(&self) -> impl Iterator<Item = &IndexId> {
         self.indexed.iter().filter(|index| index.attributes().all(|(place, of)| of == self.collation(place)))
     }
 
@@ -182,56 +183,31 @@ impl<'p> Planner<'p> {
 
     /// The indexed attributes that a condition limits to single values.
     pub(super) fn fixed(&self, condition: &Condition) -> Vec<u16> {
-        let spans = self.key_bounds(condition, 1).unwrap_or_default().spans;
+        let spans = self.bounds(condition).unwrap_or_default();
         spans.into_iter().filter_map(|(place, spans)| spans.points().map(|_| place)).collect()
     }
 
-    /// Finds spans each of which has its records in the order `sort`, so that a limit ends the walk. Returns `None` if
-    /// there are none, or if they would forgo the narrower `route`.
-    pub(crate) fn sorted_route(
-        &self,
-        condition: &Condition,
-        sort: &Sort,
-        route: &Route,
-    ) -> Option<(Source, Spans)> {
-        let (schema, reverse) = (self.schema?, sort.ends_descending());
-        let is_stored_order = sort
-            .keys
-            .iter()
-            .all(|key| key.is_descending == reverse && key.comparison.is_order_of(self.collation(key.place)));
-        // A row of a bag has several records, in the order of their insertion.
-        if !is_stored_order || self.kind == Kind::Bag {
-            return None;
-        }
-        let places = Vec::from_iter(sort.keys.iter().map(|key| key.place).take_while(|place| *place != 0));
-        let bounds = self.key_bounds(condition, 1)?.spans;
-        let mut rest = bounds.get(places.first().unwrap_or(&0)).cloned().unwrap_or_else(Spans::all);
-        if let Some(key) = sort.after.get(sort.keys.len()) {
-            let mut entry = Vec::new();
-            for (place, value) in places.iter().zip(&sort.after) {
-                self.collation(*place).encode(value.view(), &mut entry);
-            }
-            schema.encode_key(key, &mut entry);
-            rest = rest.intersection(&Spans::beyond(entry, reverse));
-        }
-        let narrowed = match route {
-            Route::Spans(Source::Index(index), _) => Some(index),
-            Route::Scan | Route::Spans(..) if places.is_empty() => {
-                return (self.kind == Kind::OrderedSet).then_some((Source::Rows, rest));
-            }
-            Route::Scan => None,
-            Route::Keys(_) | Route::Spans(..) => return None,
+    /// If `route` is a scan, finds an `or` each of whose conditions has a narrower route, and returns those.
+    pub(crate) fn branches(&self, condition: &Condition, route: &Route) -> Option<Vec<Route>> {
+        if *route == Route::Scan { self.narrow_routes(condition) } else { None }
+    }
+
+    /// Routes that together cover a condition, none of which is a scan.
+    fn narrow_routes(&self, condition: &Condition) -> Option<Vec<Route>> {
+        let of_part = |part| match self.route(part) {
+            Route::Scan => self.narrow_routes(part),
+            route => Some(vec![route]),
         };
-        let mut candidates = narrowed.into_iter().chain(self.usable_indexes());
-        candidates.find_map(|index| {
-            let positions = Vec::from_iter(index.positions());
-            let is_as_narrow = narrowed.is_none_or(|narrowed| narrowed.first() == index.first());
-            let fixed = positions.strip_suffix(places.as_slice()).filter(|_| is_as_narrow)?;
-            let parts: Vec<_> =
-                fixed.iter().map(|place| bounds.get(place)).chain([Some(&rest)]).collect::<Option<_>>()?;
-            let (spans, attributes) = parts[0].followed_by(parts[1..].iter().copied());
-            (attributes == parts.len()).then(|| (Source::Index(index.clone()), spans))
-        })
+        match condition {
+            Condition::Or(parts) => Some(parts.iter().map(of_part).collect::<Option<Vec<_>>>()?.concat()),
+            Condition::And(parts) => parts.iter().find_map(|part| self.narrow_routes(part)),
+            Condition::On(..) | Condition::Not(_) => None,
+        }
+    }
+
+    /// The possible values of the sorted attributes, or `None` if the condition is unsatisfiable.
+    pub(super) fn bounds(&self, condition: &Condition) -> Option<BTreeMap<u16, Spans>> {
+        Some(self.key_bounds(condition, 1)?.spans)
     }
 
     /// The bounds of a condition, or `None` if it is unsatisfiable.

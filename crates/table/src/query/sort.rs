@@ -77,6 +77,13 @@ pub(crate) struct Position<'s> {
     bytes: Vec<u8>,
 }
 
+impl Position<'_> {
+    /// Whether it follows `other` and every position that ties with that in the first key. It must have only that key.
+    pub(crate) fn is_past(&self, other: &Self) -> bool {
+        self.bytes > *other.decoded.first().map_or(&other.bytes, |(before, _)| before)
+    }
+}
+
 struct DecodedValue<'s>(&'s SortKey, Term);
 
 impl Ord for DecodedValue<'_> {

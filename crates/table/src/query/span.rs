@@ -89,7 +89,7 @@ impl Spans {
     }
 
     /// The spans of single values.
-    fn at(points: impl IntoIterator<Item = Vec<u8>>) -> Self {
+    pub(super) fn at(points: impl IntoIterator<Item = Vec<u8>>) -> Self {
         Self::new(points.into_iter().map(Span::with_prefix))
     }
 
@@ -119,7 +119,8 @@ impl Spans {
                 Self::new([Span::with_prefix(bytes)])
             }
             Test::Exists(false) => Self::equal_to(&Term::nil()),
-            Test::Ne(_) | Test::Exists(true) => Self::all(),
+            Test::Exists(true) => Self::of(&Test::Lt(Term::nil())).union(Self::of(&Test::Gt(Term::nil()))),
+            Test::Ne(_) => Self::all(),
         }
     }
 

@@ -140,7 +140,7 @@ impl Sender {
         let shape = table.shape();
         table.read_barrier().await?;
         let snapshot = table.settled_snapshot(SNAPSHOT_TTL_MS).await?;
-        let rows = Box::new(MatchingRows::new(table, query.clone())?);
+        let rows = Box::new(MatchingRows::new(table, &snapshot, query.clone())?);
         Self::new(Source::Search(snapshot, rows)).reply_with_first_page(table, shape)
     }
 
@@ -151,8 +151,8 @@ impl Sender {
         query: &Query,
     ) -> Result<Reply, TableError> {
         let shape = table.shape();
-        let rows =
-            transaction.read_snapshot(&table.owner(), |rows, _| MatchingRows::new(rows, query.clone()))?;
+        let rows = transaction
+            .read_snapshot(&table.owner(), |rows, at| MatchingRows::new(rows, at, query.clone()))?;
         Self::new(Source::Transaction(transaction.clone(), Box::new(rows)))
             .reply_with_first_page(table, shape)
     }

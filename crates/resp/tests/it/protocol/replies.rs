@@ -35,7 +35,7 @@ fn table() -> Vec<(Reply, &'static str, &'static str)> {
         (Reply::Set(one_two()), "*2\r\n:1\r\n:2\r\n", "~2\r\n:1\r\n:2\r\n"),
         (Reply::Push(one_two()), "*2\r\n:1\r\n:2\r\n", ">2\r\n:1\r\n:2\r\n"),
         (Reply::Double(3.25), "$4\r\n3.25\r\n", ",3.25\r\n"),
-        (Reply::Double(0.1), "$19\r\n0.10000000000000001\r\n", ",0.10000000000000001\r\n"),
+        (Reply::Double(0.1), "$3\r\n0.1\r\n", ",0.1\r\n"),
         (Reply::Double(3.0), "$1\r\n3\r\n", ",3\r\n"),
         (Reply::Double(f64::INFINITY), "$3\r\ninf\r\n", ",inf\r\n"),
         (Reply::Double(f64::NEG_INFINITY), "$4\r\n-inf\r\n", ",-inf\r\n"),

@@ -47,7 +47,6 @@ fn commands_that_build_large_values_are_refused_and_change_nothing() {
         "BITOP NOT new s",
         "COPY s new",
         "COPY l new",
-        "RENAME s new",
         "SUNIONSTORE new set",
         "ZUNIONSTORE new 1 set",
         "ZRANGESTORE new z 0 -1",
