@@ -9,6 +9,9 @@
 -export_type([cursor/0, chunk/0]).
 
 -define(PAGE_KEYS, 256).
+%% The chunks of a hashed ETS table may miss records while it is written. A cursor therefore ends with a search of the
+%% whole mirror, once it has returned one of this many parts.
+-define(MIRROR_PARTS, 16).
 
 %% Libraries recognise a continuation by this name and size.
 -record(mnesia_select, {
@@ -20,6 +23,8 @@
     %% The direction, and the number of keys on the next page.
     paging = {next, ?PAGE_KEYS} :: {next | prev, pos_integer()},
     from = [] :: [term()] | done,
+    %% The position in a mirror, and the records that it has returned.
+    mirror = none :: none | {term(), #{term() => []}},
     results = [] :: list(),
     changes = #{} :: map(),
     %% In an ordered_set, the IDs of the changed keys that are still ahead. Otherwise, those of all visited keys.
@@ -33,10 +38,10 @@ select(Mode, Tab, Spec, Limit) when is_integer(Limit), Limit > 0 ->
     #{type := Type} = Def = mnemon_table:lookup(Tab),
     Cursor = #mnesia_select{definition = Def, activity = activity(Mode), spec = Spec, limit = Limit,
                             paging = {next, min(Limit, ?PAGE_KEYS)}},
-    IsLocal = Mode =:= dirty andalso mnemon_mirror:read(Tab, fun(_) -> true end) =/= none,
-    case not IsLocal andalso mnemon_search:plan(Def, Spec) of
+    case mnemon_search:plan(Def, Spec) of
         scan when Mode =:= dirty ->
-            next(Cursor);
+            _ = mnemon_search:compile(Tab, Spec),
+            next(Cursor#mnesia_select{mirror = {start, #{}}});
         scan ->
             Changes = mnemon_writes:changes(Def),
             Ahead = [Id || Type =:= ordered_set, Id <- lists:sort(maps:keys(Changes))],
@@ -97,6 +102,29 @@ next(#mnesia_select{results = Results, limit = Limit, from = From} = Cursor) ->
             next(Rest#mnesia_select{results = Results ++ ets:match_spec_run(Records, Compiled)})
     end.
 
+read_page(#mnesia_select{mirror = {Position, Seen}, definition = #{name := Tab, type := Type}} = Cursor) ->
+    Whole = [{Head, Guards, ['$_']} || {Head, Guards, _} <- Cursor#mnesia_select.spec],
+    Id = fun(Record) -> case Type of bag -> Record; _ -> element(2, Record) end end,
+    Unseen = fun(Records) -> [Record || Record <- Records, not is_map_key(Id(Record), Seen)] end,
+    Read = fun(Mirror) ->
+        case Position of
+            start -> ets:select(Mirror, Whole, element(2, Cursor#mnesia_select.paging));
+            _ -> map_size(Seen) * ?MIRROR_PARTS =< ets:info(Mirror, size) andalso ets:select(Position)
+        end
+    end,
+    case {mnemon_mirror:read(Tab, Read), Type} of
+        {{ok, {Records, Next}}, ordered_set} ->
+            {Records, Cursor#mnesia_select{mirror = {Next, Seen}, from = [Id(lists:last(Records))]}};
+        {{ok, {Records, Next}}, _} ->
+            Added = maps:from_keys(lists:map(Id, Records), []),
+            {Unseen(Records), Cursor#mnesia_select{mirror = {Next, maps:merge(Seen, Added)}}};
+        {{ok, '$end_of_table'}, ordered_set} ->
+            {[], Cursor#mnesia_select{from = done}};
+        {none, _} when Type =:= ordered_set; Position =:= start ->
+            read_page(Cursor#mnesia_select{mirror = none});
+        _ ->
+            {Unseen(mnemon_search:select(dirty, Tab, Whole)), Cursor#mnesia_select{from = done}}
+    end;
 read_page(#mnesia_select{definition = Def, activity = Activity, paging = {Direction, Count}, from = From} = Cursor) ->
     {Mode, Verb} = case Activity of dirty -> {dirty, page}; _ -> {transaction, partial_page} end,
     Request = fun(Filter) -> {Verb, Direction, From, Count, Filter} end,

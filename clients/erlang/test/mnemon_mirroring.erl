@@ -7,7 +7,8 @@
 tests([_, Other, _], Members) ->
     [{mirror, fun() ->
          application:set_env(mnemon_client, local_reads, true),
-         try mirror(Other, Members) after application:unset_env(mnemon_client, local_reads) end
+         try mirror(Other, Members), [chunks(Type) || Type <- [set, ordered_set, bag]]
+         after application:unset_env(mnemon_client, local_reads) end
      end}].
 
 mirror(Other, [First, Second, _]) ->
@@ -36,3 +37,16 @@ own_writes() ->
     end,
     Workers = [spawn_monitor(Work) || _ <- lists:seq(1, 4)],
     [normal = receive {'DOWN', Monitor, _, _, Reason} -> Reason end || {_, Monitor} <- Workers].
+
+%% A chunk does not copy the mirror, and later ones miss no record although the table grows.
+chunks(Type) ->
+    {atomic, ok} = mnemon:create_table(c, [{ram_copies, [node()]}, {type, Type}]),
+    Write = fun(Keys) -> {atomic, _} = mnemon:transaction(fun() -> [mnemon:write({c, K, K}) || K <- Keys] end) end,
+    Write(lists:seq(1, 1000)),
+    {First, Cursor} = mnemon:async_dirty(fun() -> mnemon:select(c, [{{c, '$1', '_'}, [], ['$1']}], 10, read) end),
+    true = erts_debug:flat_size(Cursor) < 1000,
+    Write(lists:seq(1001, 3000)),
+    Rest = fun Read('$end_of_table') -> []; Read({Keys, Next}) -> Keys ++ Read(mnemon:select(Next)) end,
+    Found = mnemon:async_dirty(fun() -> Rest({First, Cursor}) end),
+    true = lists:sort([Key || Key <- Found, Key =< 1000]) =:= lists:seq(1, 1000),
+    {atomic, ok} = mnemon:delete_table(c).

@@ -20,7 +20,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', value_name = "BENCH,…")]
     pub(crate) only: Vec<Bench>,
 
-    /// In `programs` and `sweep`, run only the programs or settings whose names start with this
+    /// In `programs`, `sweep` and `queries`, run only the programs, settings or queries whose names start with this
     #[arg(long, value_name = "NAME")]
     pub(crate) program: Option<String>,
 

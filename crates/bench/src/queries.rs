@@ -38,14 +38,14 @@ pub(crate) async fn time<E>(
     Ok(began.elapsed().as_secs_f64() * 1e6 / f64::from(calls))
 }
 
-struct Comparison {
+struct Comparison<'o> {
     sqlite: Connection,
     users: u32,
-    runs: u32,
+    options: &'o Options,
     results: Vec<(f64, Record)>,
 }
 
-impl Comparison {
+impl Comparison<'_> {
     /// Measures one query, whose sides return their number of rows. In `sql`, `?1` is the argument.
     async fn add(
         &mut self,
@@ -53,6 +53,9 @@ impl Comparison {
         sql: &str,
         ours: impl AsyncFn(u32) -> Result<usize, mnemon::Error>,
     ) -> Result<(), Error> {
+        if !self.options.wants_program(name) {
+            return Ok(());
+        }
         let theirs = async |argument: u32| {
             let mut statement = self.sqlite.prepare_cached(sql)?;
             let (columns, arguments) = (statement.column_count(), [argument]);
@@ -65,7 +68,7 @@ impl Comparison {
             return Err(Error::Embedded(format!("{name}: Mnemon and SQLite return {rows:?} rows")));
         }
         let (mut own, mut other) = (Vec::new(), Vec::new());
-        for run in 0..self.runs {
+        for run in 0..self.options.runs {
             own.push(time(self.users, run, &ours).await?);
             other.push(time(self.users, run, &theirs).await?);
         }
@@ -77,7 +80,7 @@ impl Comparison {
     }
 }
 
-async fn lookups(of: &mut Comparison, Shop { users, orders }: &Shop) -> Result<(), Error> {
+async fn lookups(of: &mut Comparison<'_>, Shop { users, orders }: &Shop) -> Result<(), Error> {
     let find = async |filter: Filter<Order>| Ok(orders.find().filter(filter).all().await?.len());
     let sql = "SELECT * FROM orders WHERE id = ?1";
     of.add("by key", sql, async |id| Ok(orders.read(&id).await?.iter().len())).await?;
@@ -108,7 +111,7 @@ async fn lookups(of: &mut Comparison, Shop { users, orders }: &Shop) -> Result<(
     of.add("full scan", sql, async |_| find(Order::NOTE.eq("absent")).await).await
 }
 
-async fn rankings(of: &mut Comparison, Shop { users, orders }: &Shop) -> Result<(), Error> {
+async fn rankings(of: &mut Comparison<'_>, Shop { users, orders }: &Shop) -> Result<(), Error> {
     let top = |find: mnemon::Find<Order>| async move { Ok(find.limit(10).all().await?.len()) };
     let sql = "SELECT * FROM orders ORDER BY total DESC LIMIT 10";
     of.add("top ten", sql, async |_| top(orders.find().order_by_descending(Order::TOTAL)).await).await?;
@@ -155,8 +158,7 @@ async fn measure(options: &Options) -> Result<Vec<(f64, Record)>, Error> {
     let users = if options.quick { 1_000 } else { 100_000 };
     let node = Node::builder().start().await.map_err(|cause| Error::Embedded(cause.to_string()))?;
     let shop = Shop::fill(&node, users).await?;
-    let mut comparison =
-        Comparison { sqlite: shop::in_sqlite(users)?, users, runs: options.runs, results: Vec::new() };
+    let mut comparison = Comparison { sqlite: shop::in_sqlite(users)?, users, options, results: Vec::new() };
     Box::pin(lookups(&mut comparison, &shop)).await?;
     Box::pin(rankings(&mut comparison, &shop)).await?;
     node.shutdown().await;

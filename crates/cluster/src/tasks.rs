@@ -172,14 +172,14 @@ async fn check_reachability(cluster: ClusterStatus) {
             splits.withdraw(is_stopped, &ClockSample::at(member));
             splits.note(silent, &ClockSample::at(member));
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        mnemon_platform::next_round(CHECK_INTERVAL).await;
     }
 }
 
 /// Cleans up after interrupted moves and dropped tables.
 async fn clean_up(controller: GroupController) {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        mnemon_platform::next_round(CHECK_INTERVAL).await;
         controller.catalog.admin().clean_up().await;
     }
 }

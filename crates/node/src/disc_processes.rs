@@ -70,7 +70,7 @@ async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) 
 async fn check_stalls(disc: Arc<Disc>) {
     let mut was_stalled = false;
     loop {
-        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        mnemon_platform::next_round(STALL_CHECK_INTERVAL).await;
         let is_stalled = disc.log.check_stall();
         match (std::mem::replace(&mut was_stalled, is_stalled), is_stalled) {
             (false, true) => tracing::error!(

@@ -59,6 +59,8 @@ use opened::OpenedTable;
 #[derive(Clone, ThreadSafe)]
 pub struct Directory {
     entries: HashMap<String, Entry>,
+    /// The ID and the name of each entry's replica.
+    replica_ids: OrdSet<(TableId, String)>,
     pub(crate) groups: Groups,
     pub(crate) local: Arc<LocalGroup>,
     pub(crate) router: Arc<Router>,
@@ -111,6 +113,7 @@ impl Directory {
     fn new(local: Arc<LocalGroup>) -> Self {
         Self {
             entries: HashMap::new(),
+            replica_ids: OrdSet::new(),
             groups: Groups::default(),
             router: local.router.clone(),
             local,
@@ -191,6 +194,13 @@ impl Directory {
     pub(crate) fn handles(&self) -> impl Iterator<Item = &Arc<Table>> {
         let databases = self.local.databases().map(|(_, table)| table);
         databases.chain(self.entries.values().filter_map(|entry| entry.replica.as_ref()))
+    }
+
+    /// Those [`handles`](Self::handles) that have this ID, which is unique only within a store.
+    pub(crate) fn handles_with(&self, id: TableId) -> impl Iterator<Item = &Arc<Table>> {
+        let names = self.replica_ids.range((id, String::new())..).take_while(move |(own, _)| *own == id);
+        let named = names.filter_map(|(_, name)| self.entries.get(name)?.replica.as_ref());
+        self.local.databases().map(|(_, table)| table).chain(named).filter(move |table| table.id() == id)
     }
 
     /// The rows behind [`handles`](Self::handles).

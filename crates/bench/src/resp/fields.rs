@@ -67,6 +67,8 @@ fn addition(kind: &str, key: u64, number: u64) -> String {
 }
 
 fn measure(launch: &Launch, kind: &str, fields: u64, per_key: u64) -> Result<f64, Error> {
+    // With fewer keys, the allocator's own reserves would dominate.
+    let fields = if per_key < fields { 5 * fields } else { fields };
     let server = Server::start(launch)?;
     let mut client = Client::connect(server.port())?;
     let mut empty = 0;

@@ -14,7 +14,7 @@ use mnemon_disc::volume;
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_store::GroupId;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Health;
 use super::conditions::table_list;
@@ -155,7 +155,7 @@ impl Health {
     pub(crate) async fn report_damage(self, main: Arc<RaftReplica>) {
         let (mut leaderless_since, mut sent) = (BTreeMap::new(), BTreeMap::<GroupId, DamageReport>::new());
         loop {
-            sleep(REPORT_EVERY).await;
+            mnemon_platform::next_round(REPORT_EVERY).await;
             let damaged = self.copies.failed.damaged();
             leaderless_since.retain(|group, _| damaged.contains_key(group));
             for report in

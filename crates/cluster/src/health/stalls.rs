@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use mnemon_api::Alarm;
 use mnemon_disc::{STALL_CHECK_INTERVAL, volume};
 use mnemon_links::NodeId;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Health;
 use crate::network::node_state::Reason;
@@ -28,7 +28,7 @@ impl Health {
 
     async fn fail_stalled_requests(&self) {
         loop {
-            sleep(STALL_CHECK_INTERVAL).await;
+            mnemon_platform::next_round(STALL_CHECK_INTERVAL).await;
             for copy in self.copies.all() {
                 copy.member.check_stall(&self.controller.timing);
             }
@@ -38,7 +38,7 @@ impl Health {
     async fn announce_stalls(&self) {
         let mut stall = None;
         loop {
-            sleep(CHECK_EVERY).await;
+            mnemon_platform::next_round(CHECK_EVERY).await;
             if volume::current().stalled_for() >= ANNOUNCE_AFTER {
                 if stall.replace((self.peers.states.hold(Reason::Stalled), Instant::now())).is_none() {
                     self.peers.announce_state().await;

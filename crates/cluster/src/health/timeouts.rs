@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use mnemon_api::{Alarm, Severity};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Health;
 use crate::network::group_links::GroupCopy;
@@ -23,7 +23,7 @@ impl Health {
     pub(crate) async fn watch_timeouts(self) {
         let mut since = None;
         loop {
-            sleep(CHECK_EVERY).await;
+            mnemon_platform::next_round(CHECK_EVERY).await;
             since = self.is_timing_out().then(|| since.unwrap_or_else(Instant::now));
             *self.timeouts.lock() = since.is_some_and(|since| since.elapsed() >= ALARM_AFTER).then(alarm);
         }

@@ -29,7 +29,7 @@ impl ClusterStatus {
     /// Removes lost members whenever this node leads the main group. Runs until the node stops.
     pub(crate) async fn remove_lost_members(self) {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            mnemon_platform::next_round(CHECK_INTERVAL).await;
             if self.present().is_ok_and(|main| main.is_leader()) {
                 self.remove_absent().await;
             }

@@ -132,7 +132,7 @@ pub(crate) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: 
             );
             return mark_and_stop(cluster, former, (path, file), cause).await;
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        mnemon_platform::next_round(CHECK_INTERVAL).await;
     }
 }
 

@@ -68,7 +68,7 @@ impl Announcer {
                     links.know(NodeId(node), &address);
                 }
             }
-            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            mnemon_platform::next_round(ANNOUNCE_INTERVAL).await;
         }
     }
 

@@ -209,7 +209,7 @@ impl Peers {
     /// Keeps the members up to date, and forgets removed nodes. Runs until the node stops.
     pub(crate) async fn exchange_states(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(SEND_INTERVAL).await;
+            mnemon_platform::next_round(SEND_INTERVAL).await;
             self.forget_unlinked_nodes();
             self.send_state(false).await;
         }

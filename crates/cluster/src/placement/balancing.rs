@@ -53,7 +53,7 @@ impl Balancer {
         let mut last_warning = String::new();
         let mut term = (0, Instant::now());
         loop {
-            sleep(CHECK_INTERVAL).await;
+            mnemon_platform::next_round(CHECK_INTERVAL).await;
             if term.0 != main.last_entry().term {
                 term = (main.last_entry().term, Instant::now());
             }

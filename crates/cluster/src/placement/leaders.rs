@@ -11,7 +11,7 @@ use mnemon_links::NodeId;
 use mnemon_replica::{MemberId, Placed, RaftReplica};
 use mnemon_store::GroupId;
 use parking_lot::RwLock;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::network::group_links::GroupCopy;
 use crate::network::node_state::Duty;
@@ -77,7 +77,7 @@ impl LeaderBalancer {
     pub(crate) async fn balance(self, main: Arc<RaftReplica>) {
         let mut fit_since = BTreeMap::<GroupId, Instant>::new();
         loop {
-            sleep(CHECK_EVERY).await;
+            mnemon_platform::next_round(CHECK_EVERY).await;
             let placed = main.groups().borrow().clone();
             let leaders = spread(&self.groups_with_partitions(&placed));
             let own =

@@ -39,7 +39,7 @@ impl GroupController {
         }
         let mut idle = BTreeMap::<(GroupId, Duration), Instant>::new();
         loop {
-            sleep(CHECK_EVERY).await;
+            mnemon_platform::next_round(CHECK_EVERY).await;
             let groups = main.groups().borrow().clone();
             let limits = groups
                 .iter()

@@ -78,7 +78,7 @@ impl GlobalNames for ClusterNames {
                 // An error means that the replica has closed, so no more changes will occur.
                 Box::pin(async move { drop(names.changed().await) })
             }
-            None => Box::pin(tokio::time::sleep(CHECK_INTERVAL)),
+            None => Box::pin(mnemon_platform::next_round(CHECK_INTERVAL)),
         }
     }
 

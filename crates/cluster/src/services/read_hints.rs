@@ -33,7 +33,7 @@ impl GroupController {
                     self.peers.links().send(node, Class::Bulk, message);
                 }
             }
-            tokio::time::sleep(BATCH_INTERVAL).await;
+            mnemon_platform::next_round(BATCH_INTERVAL).await;
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Services;
 use super::client_ports::client_address;
@@ -24,7 +24,7 @@ pub(crate) async fn watch(tables: Weak<ClusterTables>) {
             server.set_sentinel_nodes(nodes);
         }
         drop(tables);
-        sleep(POLL_INTERVAL).await;
+        mnemon_platform::next_round(POLL_INTERVAL).await;
     }
 }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::CHECK_INTERVAL;
 use crate::network::peers::Peers;
@@ -227,7 +227,7 @@ pub(crate) async fn exchange(weak: Weak<PubSub>) {
             relay.subscribers.expire(&channels, is_stopped);
         }
         drop(relay);
-        sleep(CHECK_INTERVAL).await;
+        mnemon_platform::next_round(CHECK_INTERVAL).await;
     }
 }
 

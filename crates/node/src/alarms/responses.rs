@@ -10,7 +10,7 @@ use mnemon_api::AuditEntry;
 use mnemon_backup::{BackupError, BackupReport, Backups, NewBackup};
 use mnemon_http::{AlarmResponse, AlarmRule, no_cluster};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::CHECK_INTERVAL;
 use crate::node_monitor::NodeMonitor;
@@ -43,7 +43,7 @@ pub(super) async fn respond(weak: Weak<NodeMonitor>) {
             }
         }
         drop((monitor, running.try_join_next()));
-        sleep(CHECK_INTERVAL).await;
+        mnemon_platform::next_round(CHECK_INTERVAL).await;
     }
 }
 

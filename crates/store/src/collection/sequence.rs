@@ -13,7 +13,7 @@ use super::packed::{Buffer, Packed, STRING_BYTES_MAX, STRINGS_MAX};
 use tree::Tree;
 
 /// The maximum total length of packed elements. Each change copies them.
-const PACKED_BYTES_MAX: usize = 2_048;
+const PACKED_BYTES_MAX: usize = 4_096;
 
 #[derive(Clone)]
 enum Form {

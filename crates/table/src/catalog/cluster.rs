@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use mnemon_platform::since_boot;
 use mnemon_store::{Clock, GroupId, Holders, ReadHints, SchemaWatcher, Sink, Store, StoreConfig};
-use tokio::time::sleep;
 
 use super::Catalog;
 use crate::admin::GroupAllocator;
@@ -128,7 +127,7 @@ impl Catalog {
                 let end_ms = u64::try_from(began.saturating_add(duration).as_millis()).unwrap_or(u64::MAX);
                 self.router.lease_end_ms.store(end_ms, Release);
             }
-            sleep(CHECK_INTERVAL).await;
+            mnemon_platform::next_round(CHECK_INTERVAL).await;
         }
     }
 }

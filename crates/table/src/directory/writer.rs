@@ -83,7 +83,11 @@ impl<'d> DirectoryWriter<'d> {
 
     /// Sets or removes this node's replica of a user table.
     pub(crate) fn set_replica(&mut self, name: &str, replica: Option<Arc<Table>>) {
-        self.update(name, |entry| entry.replica = replica);
+        let id = replica.as_ref().map(|table| table.first_version().id());
+        if let Some(old) = self.update(name, |entry| std::mem::replace(&mut entry.replica, replica)) {
+            self.replica_ids.remove(&(old.first_version().id(), name.to_owned()));
+        }
+        self.replica_ids.extend(id.map(|id| (id, name.to_owned())));
     }
 
     pub(crate) fn set_reserved(&mut self, name: &str, is_reserved: bool) {

@@ -11,7 +11,7 @@ use std::ops::Bound;
 
 use mnemon_store::{Before, Row, Snapshot, Source};
 
-use super::view::{SnapshotView, Span, View as _, Walk, walk_pages};
+use super::view::{CurrentView, SnapshotView, Span, View as _, Walk};
 use super::{LocalRef, LocalTable};
 use crate::directory::PARTITIONS_MAX;
 use crate::error::TableError;
@@ -70,7 +70,7 @@ impl Table {
         let mut scanned = HashScanPage::default();
         let mut last = None;
         // Read one extra row to find the next cursor.
-        table.scan_pages(state, from, count.saturating_add(1), &mut |row| {
+        table.scan_pages(state, from, &mut |row| {
             if scanned.rows.len() >= count {
                 let at = table.place_of(row.key());
                 let before = *last.get_or_insert_with(|| {
@@ -97,7 +97,7 @@ impl Table {
         from: u64,
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
-        self.version_in(state)?.scan_pages(state, from, usize::MAX, visit)
+        self.version_in(state)?.scan_pages(state, from, visit)
     }
 
     /// Returns the table version that holds the rows of `state`. A snapshot must be read from the store that
@@ -112,12 +112,11 @@ impl Table {
 }
 
 impl LocalTable {
-    /// Like [`Table::scan_each`], with a hint that the visitor needs about `most` rows.
+    /// Implements [`Table::scan_each`].
     fn scan_pages(
         &self,
         state: State<'_>,
         from: u64,
-        most: usize,
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
         // A cursor beyond the last hash has no rows.
@@ -127,7 +126,7 @@ impl LocalTable {
         let visit = &mut |row: &Row| if visit(row) { Walk::On } else { Walk::Stop };
         let store = self.store();
         match state {
-            State::Present => walk_pages(store, self, self.copy(), span.scan().at_most(most), None, visit),
+            State::Present => CurrentView(store).walk(self, &span, visit),
             State::Snapshot(snapshot) => SnapshotView::new(store, snapshot).walk(self, &span, visit),
             State::InCommit(before, ahead) => {
                 MidCommit::new(store, before, self, ahead)?.walk(self, &span, visit)

@@ -10,7 +10,7 @@ use crate::local::LocalTable;
 use crate::local::view::{Span, View, Walk};
 
 /// The rows that each way may visit, in successive trials.
-pub(super) const BUDGETS: [usize; 4] = [64, 512, 4_096, 32_768];
+pub(super) const BUDGETS: [usize; 4] = [32, 256, 2_048, 16_384];
 
 /// A view whose walks end early once they have visited a number of rows.
 pub(super) struct Trial<'v, V> {

@@ -13,8 +13,11 @@ use crate::table::Table;
 impl DirectoryWriter<'_> {
     /// Updates the directory to match a table in a group's store.
     pub(super) fn follow(&mut self, store: &Store, id: TableId) {
-        let is_it = |table: &Arc<Table>| table.id() == id && std::ptr::eq(table.store(), store);
-        let known = self.handles().find(|table| is_it(table)).cloned();
+        let known = self.handles_with(id).find(|table| std::ptr::eq(table.store(), store)).cloned();
+        debug_assert_eq!(
+            self.handles_with(id).count(),
+            self.handles().filter(|table| table.id() == id).count()
+        );
         let Ok(copy) = store.copy(id) else { return self.follow_drop(store, id, known) };
         if copy.definition().is_empty() {
             return;

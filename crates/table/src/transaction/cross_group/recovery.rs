@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use mnemon_store::GroupId;
 use mnemon_store::two_phase::{Stage, Step, Unfinished};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
@@ -62,7 +62,7 @@ impl Catalog {
         Box::pin(async move {
             let (mut observed, mut tasks) = (BTreeMap::new(), JoinSet::new());
             loop {
-                sleep(CHECK_INTERVAL).await;
+                mnemon_platform::next_round(CHECK_INTERVAL).await;
                 while let Some(ended) = tasks.try_join_next() {
                     if let Ok(Err(cause)) = ended {
                         tracing::debug!(%cause, "could not finish an abandoned transaction; will retry");
