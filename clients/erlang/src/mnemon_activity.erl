@@ -13,13 +13,13 @@
 -define(MAX_DIRTY_CONFLICTS, 10).
 %% A transaction whose failed attempt took this long locks what it reads. A retry loop would not wait for it.
 -define(SLOW_MS, 1000).
--define(STATE, [?MODULE, mnemon_attempt, mnemon_locks, mnemon_writes]).
+-define(STATE, [?MODULE, mnemon_attempt, mnemon_locks, mnemon_writes, mnemon_loan]).
 
 -spec mode() -> mode().
 mode() ->
     case get(?MODULE) of
         undefined -> mnemon:abort(no_transaction);
-        Mode -> Mode
+        Mode -> mnemon_loan:reclaim(), Mode
     end.
 
 -spec is_transaction() -> boolean().
@@ -116,6 +116,7 @@ attempt(Fun, Args, Open) ->
         commit(mnemon_writes:keys()),
         Result
     end),
+    mnemon_loan:finish(),
     HasConflict = mnemon_attempt:has_conflict(),
     Limit = case HasConflict andalso is_conflict_dirty() of true -> ?MAX_DIRTY_CONFLICTS; false -> infinity end,
     Loop = mnemon_attempt:finish(),
@@ -148,7 +149,9 @@ nested(Fun, Args) ->
     element(1, Outcome) =:= aborted andalso mnemon_writes:roll_back(Savepoint),
     Outcome.
 
-check_conflict() -> mnemon_attempt:has_conflict() andalso mnemon:abort(conflict).
+check_conflict() ->
+    mnemon_loan:reclaim(),
+    mnemon_attempt:has_conflict() andalso mnemon:abort(conflict).
 
 outcome(Fun) ->
     try
@@ -163,6 +166,7 @@ outcome(Fun) ->
 within(Mode, Fun) ->
     Saved = [{Key, get(Key)} || Key <- ?STATE],
     put(?MODULE, Mode),
+    erase(mnemon_loan),
     try Fun() after lists:foreach(fun restore/1, Saved) end.
 
 restore({Key, undefined}) -> erase(Key);

@@ -11,7 +11,8 @@
 
 -export([start/1, finish/0, id/0, read/2, remember/3, recall/2, commit/1, has_conflict/0, record_conflict/0]).
 -export([record_dirty_write/1, has_changed_own_reads/0, begin_retry/1, abandon/0, close/1]).
--export_type([open/0]).
+-export([without_cache/1, continue/1]).
+-export_type([open/0, attempt/0]).
 
 %% An attempt that a node keeps open.
 -type open() :: none | {node(), binary()}.
@@ -27,6 +28,7 @@
     %% Recorded because the transaction's function may catch the exit.
     has_conflict = false :: boolean()
 }).
+-opaque attempt() :: #attempt{}.
 
 %% Takes the result of begin_retry/1, or none for an attempt without locks.
 -spec start(open()) -> ok.
@@ -53,6 +55,17 @@ begin_on(Nodes, Id) ->
         _ -> none
     end.
 
+-spec without_cache(attempt()) -> attempt().
+without_cache(Attempt) -> Attempt#attempt{results = #{}}.
+
+%% Continues an attempt that another process has advanced, and keeps the cached results of this one.
+-spec continue(attempt()) -> ok.
+continue(Attempt) ->
+    case get(?MODULE) of
+        #attempt{results = Results} -> store(Attempt#attempt{results = Results});
+        undefined -> store(Attempt)
+    end.
+
 -spec id() -> reference().
 id() -> (get(?MODULE))#attempt.id.
 
@@ -61,6 +74,7 @@ has_conflict() -> (get(?MODULE))#attempt.has_conflict.
 
 -spec record_dirty_write(atom()) -> ok.
 record_dirty_write(Tab) ->
+    mnemon_loan:reclaim(),
     case get(?MODULE) of
         #attempt{is_retried = true} ->
             %% The write could wait for the attempt's own locks.

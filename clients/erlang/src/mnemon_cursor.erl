@@ -23,8 +23,9 @@
     %% The direction, and the number of keys on the next page.
     paging = {next, ?PAGE_KEYS} :: {next | prev, pos_integer()},
     from = [] :: [term()] | done,
-    %% The position in a mirror, and the records that it has returned.
-    mirror = none :: none | {term(), #{term() => []}},
+    source = pages :: pages | index | {mirror, term()},
+    %% The records that an index or a hashed mirror has returned.
+    seen = #{} :: #{term() => []},
     results = [] :: list(),
     changes = #{} :: map(),
     %% In an ordered_set, the IDs of the changed keys that are still ahead. Otherwise, those of all visited keys.
@@ -38,15 +39,18 @@ select(Mode, Tab, Spec, Limit) when is_integer(Limit), Limit > 0 ->
     #{type := Type} = Def = mnemon_table:lookup(Tab),
     Cursor = #mnesia_select{definition = Def, activity = activity(Mode), spec = Spec, limit = Limit,
                             paging = {next, min(Limit, ?PAGE_KEYS)}},
-    case mnemon_search:plan(Def, Spec) of
+    Changes = fun() -> case Mode of dirty -> #{}; transaction -> mnemon_writes:changes(Def) end end,
+    Plan = mnemon_search:plan(Def, Spec),
+    _ = Spec =:= [] orelse mnemon_search:compile(Tab, Spec),
+    case Plan of
         scan when Mode =:= dirty ->
-            _ = mnemon_search:compile(Tab, Spec),
-            next(Cursor#mnesia_select{mirror = {start, #{}}});
+            next(Cursor#mnesia_select{source = {mirror, start}});
         scan ->
-            Changes = mnemon_writes:changes(Def),
-            Ahead = [Id || Type =:= ordered_set, Id <- lists:sort(maps:keys(Changes))],
-            next(Cursor#mnesia_select{changes = Changes, keys = Ahead});
-        _ ->
+            Ahead = [Id || Type =:= ordered_set, Id <- lists:sort(maps:keys(Changes()))],
+            next(Cursor#mnesia_select{changes = Changes(), keys = Ahead});
+        {index, _, _} ->
+            next(Cursor#mnesia_select{source = index, changes = Changes(), paging = {next, ?PAGE_KEYS}});
+        {keys, _} ->
             next(Cursor#mnesia_select{from = done, results = mnemon_search:select(Mode, Tab, Spec)})
     end;
 select(_Mode, Tab, Spec, Limit) ->
@@ -102,35 +106,43 @@ next(#mnesia_select{results = Results, limit = Limit, from = From} = Cursor) ->
             next(Rest#mnesia_select{results = Results ++ ets:match_spec_run(Records, Compiled)})
     end.
 
-read_page(#mnesia_select{mirror = {Position, Seen}, definition = #{name := Tab, type := Type}} = Cursor) ->
-    Whole = [{Head, Guards, ['$_']} || {Head, Guards, _} <- Cursor#mnesia_select.spec],
-    Id = fun(Record) -> case Type of bag -> Record; _ -> element(2, Record) end end,
-    Unseen = fun(Records) -> [Record || Record <- Records, not is_map_key(Id(Record), Seen)] end,
-    Read = fun(Mirror) ->
-        case Position of
-            start -> ets:select(Mirror, Whole, element(2, Cursor#mnesia_select.paging));
-            _ -> map_size(Seen) * ?MIRROR_PARTS =< ets:info(Mirror, size) andalso ets:select(Position)
-        end
+read_page(#mnesia_select{source = {mirror, Position}, definition = #{name := Tab, type := Type}} = Cursor) ->
+    #mnesia_select{spec = Spec, seen = Seen, paging = {_, Count}} = Cursor,
+    Whole = [{Head, Guards, ['$_']} || {Head, Guards, _} <- Spec],
+    Read = fun
+        (Mirror) when Position =:= start -> ets:select(Mirror, Whole, Count);
+        (Mirror) -> map_size(Seen) * ?MIRROR_PARTS =< ets:info(Mirror, size) andalso ets:select(Position)
     end,
     case {mnemon_mirror:read(Tab, Read), Type} of
         {{ok, {Records, Next}}, ordered_set} ->
-            {Records, Cursor#mnesia_select{mirror = {Next, Seen}, from = [Id(lists:last(Records))]}};
-        {{ok, {Records, Next}}, _} ->
-            Added = maps:from_keys(lists:map(Id, Records), []),
-            {Unseen(Records), Cursor#mnesia_select{mirror = {Next, maps:merge(Seen, Added)}}};
-        {{ok, '$end_of_table'}, ordered_set} ->
-            {[], Cursor#mnesia_select{from = done}};
-        {none, _} when Type =:= ordered_set; Position =:= start ->
-            read_page(Cursor#mnesia_select{mirror = none});
-        _ ->
-            {Unseen(mnemon_search:select(dirty, Tab, Whole)), Cursor#mnesia_select{from = done}}
+            {Records, Cursor#mnesia_select{source = {mirror, Next}, from = [element(2, lists:last(Records))]}};
+        {{ok, {Records, Next}}, _} -> unseen(Records, Cursor#mnesia_select{source = {mirror, Next}});
+        {{ok, '$end_of_table'}, ordered_set} -> {[], Cursor#mnesia_select{from = done}};
+        {none, _} when Type =:= ordered_set; Position =:= start -> read_page(Cursor#mnesia_select{source = pages});
+        _ -> unseen(mnemon_search:select(dirty, Tab, Whole), Cursor#mnesia_select{from = done})
     end;
-read_page(#mnesia_select{definition = Def, activity = Activity, paging = {Direction, Count}, from = From} = Cursor) ->
-    {Mode, Verb} = case Activity of dirty -> {dirty, page}; _ -> {transaction, partial_page} end,
-    Request = fun(Filter) -> {Verb, Direction, From, Count, Filter} end,
-    Stored = mnemon_search:filtered(Mode, Def, Cursor#mnesia_select.spec, Request),
+%% A search of an index cannot be resumed, so each starts over with a higher limit.
+read_page(#mnesia_select{source = index, definition = #{type := Type} = Def, paging = {_, Count}} = Cursor) ->
+    Stored = stored(Cursor, fun(Filter) -> {exact_select, Filter, Count} end),
+    {From, Last} = case length(Stored) < Count of true -> {done, []}; false -> {[], lists:last(Stored)} end,
+    IsDue = fun(Id) -> From =:= done orelse Type =:= ordered_set andalso Id =< element(2, Last) end,
+    Written = maps:from_keys(lists:filter(IsDue, maps:keys(Cursor#mnesia_select.changes)), []),
+    Records = changed(maps:merge(Written, mnemon_records:by_key(Def, Stored)), Cursor),
+    unseen(Records, Cursor#mnesia_select{from = From, paging = {next, 4 * Count}});
+read_page(#mnesia_select{activity = Activity, paging = {Direction, Count}, from = From} = Cursor) ->
+    Verb = case Activity of dirty -> page; _ -> partial_page end,
+    Stored = stored(Cursor, fun(Filter) -> {Verb, Direction, From, Count, Filter} end),
     To = case Stored of [] -> done; _ -> [element(2, lists:last(Stored))] end,
     merge(Stored, Cursor#mnesia_select{from = To, paging = {Direction, min(4 * Count, ?PAGE_KEYS)}}).
+
+stored(#mnesia_select{definition = Def, activity = Activity, spec = Spec}, Request) ->
+    mnemon_search:filtered(case Activity of dirty -> dirty; _ -> transaction end, Def, Spec, Request).
+
+unseen(Records, #mnesia_select{definition = #{type := Type}, seen = Seen} = Cursor) ->
+    Id = fun(Record) -> case Type of bag -> Record; _ -> element(2, Record) end end,
+    New = [Record || Record <- Records, not is_map_key(Id(Record), Seen)],
+    Added = maps:from_keys([Id(Record) || Cursor#mnesia_select.from =/= done, Record <- New], []),
+    {New, Cursor#mnesia_select{seen = maps:merge(Seen, Added)}}.
 
 merge(Stored, #mnesia_select{activity = dirty} = Cursor) ->
     {Stored, Cursor};

@@ -16,6 +16,8 @@
 -define(MAX_RECORD_LOCKS, 64).
 
 -record(locks, {
+    %% The transaction's process. Its cursors take locks on its behalf.
+    process = self() :: pid(),
     %% A transaction keeps its age when it releases its locks, so that it finally is the oldest.
     age :: integer() | undefined,
     owner :: {integer(), binary()} | undefined,
@@ -110,11 +112,11 @@ enqueue({Resource, _, _} = Lock) ->
     mnemon_attempt:abandon(),
     #locks{owner = Owner, held = Held} = Locks = with_keeper(get(?MODULE)),
     store(Locks),
-    ets:insert(?MODULE, {Owner, self(), Lock, waiting}),
+    ets:insert(?MODULE, {Owner, Locks#locks.process, Lock, waiting}),
     case await({lock, Owner, Lock, has_locks()}) of
         ok ->
-            ets:insert(?MODULE, {Owner, self(), Lock, held}),
-            ets:delete_object(?MODULE, {Owner, self(), Lock, waiting}),
+            ets:insert(?MODULE, {Owner, Locks#locks.process, Lock, held}),
+            ets:delete_object(?MODULE, {Owner, Locks#locks.process, Lock, waiting}),
             store(Locks#locks{held = Held#{Resource => [Lock | maps:get(Resource, Held, [])]}});
         {error, {deadlock, _}} ->
             yield(Lock);
@@ -186,7 +188,7 @@ list(State) ->
 with_keeper(#locks{age = undefined} = Locks) ->
     with_keeper(Locks#locks{age = erlang:system_time(microsecond)});
 with_keeper(#locks{age = Age, owner = undefined} = Locks) ->
-    {Owner, Pid} = {{Age, mnemon_rpc:new_id()}, self()},
+    {Owner, Pid} = {{Age, mnemon_rpc:new_id()}, Locks#locks.process},
     Locks#locks{owner = Owner, keeper = spawn(fun() -> keep(Owner, monitor(process, Pid)) end)};
 with_keeper(Locks) ->
     Locks.

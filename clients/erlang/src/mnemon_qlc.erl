@@ -1,7 +1,6 @@
 %% Tables as QLC query handles.
 %%
-%% qlc:cursor/1 evaluates a query in another process, whose reads the transaction could not validate.
-%% The transaction's process therefore reads the table for it in advance.
+%% qlc:cursor/1 evaluates a query in another process, which borrows the caller's transaction for each read.
 -module(mnemon_qlc).
 
 -export([table/2]).
@@ -22,7 +21,7 @@ table(Tab, Options) ->
     Limit = proplists:get_value(n_objects, Options, 100),
     Others = lists:foldl(fun proplists:delete/2, Options, [lock, n_objects, traverse]),
     Context = [
-        {parent_fun, fun() -> {self(), source(Tab)} end},
+        {parent_fun, fun() -> {self(), source()} end},
         {pre_fun, fun(Args) -> adopt(Tab, proplists:get_value(parent_value, Args)) end},
         {post_fun, fun() -> erase({?MODULE, Tab, lookups}) end}
         | Others
@@ -44,60 +43,45 @@ table(Tab, Options) ->
             error(badarg, [Tab, Options])
     end.
 
-source(Tab) ->
-    Mode = mnemon_activity:mode(),
-    case Mode =:= transaction andalso is_opening_cursor() of
-        true -> {records, mnemon_search:select(Mode, Tab, ?EVERYTHING)};
-        false -> Mode
+source() ->
+    case mnemon_activity:mode() of
+        transaction -> mnemon_loan:lend();
+        dirty -> dirty
     end.
 
-%% QLC does not tell the parent function how the query is evaluated. If this check misses a cursor,
-%% adopt/2 aborts.
-is_opening_cursor() ->
-    {current_stacktrace, Stack} = process_info(self(), current_stacktrace),
-    Callers = lists:takewhile(fun(Frame) -> lists:member(element(1, Frame), [?MODULE, qlc]) end, Stack),
-    lists:keymember(cursor, 2, Callers).
+adopt(_Tab, {Parent, _}) when Parent =:= self() -> ok;
+adopt(Tab, {_, Source}) -> put({?MODULE, Tab}, Source).
 
-adopt(_Tab, {Parent, _}) when Parent =:= self() ->
-    ok;
-adopt(Tab, {_, {records, Records}}) ->
-    Copy = ets:new(?MODULE, [map_get(type, mnemon_table:lookup(Tab)), {keypos, 2}]),
-    ets:insert(Copy, Records),
-    put({?MODULE, Tab}, {copy, Copy});
-adopt(Tab, {_, dirty}) ->
-    put({?MODULE, Tab}, dirty);
-adopt(_Tab, {_, transaction}) ->
-    mnemon:abort(no_transaction).
-
-current(Tab) ->
+%% Runs a read in the mode of the query's activity.
+within(Tab, Read) ->
     case get({?MODULE, Tab}) of
-        undefined -> mnemon_activity:mode();
-        Source -> Source
+        undefined -> Read(mnemon_activity:mode());
+        dirty -> Read(dirty);
+        Loan -> mnemon_loan:borrow(Loan, Read)
     end.
 
 traverse(Tab, Spec, Limit) ->
-    case current(Tab) of
-        {copy, Copy} -> ets:select(Copy, Spec);
+    case get({?MODULE, Tab}) =:= undefined andalso mnemon_activity:mode() of
         transaction -> mnemon_search:select(transaction, Tab, Spec);
-        dirty -> stream(mnemon_cursor:select(dirty, Tab, Spec, Limit))
+        _ -> stream(Tab, fun(Mode) -> mnemon_cursor:select(Mode, Tab, Spec, Limit) end)
     end.
 
--dialyzer({no_improper_lists, stream/1}).
-stream('$end_of_table') -> [];
-stream({Results, Cursor}) -> Results ++ fun() -> stream(mnemon_cursor:continue(dirty, Cursor)) end.
+-dialyzer({no_improper_lists, stream/2}).
+stream(Tab, Read) ->
+    case within(Tab, Read) of
+        '$end_of_table' -> [];
+        {Results, Cursor} -> Results ++ fun() -> stream(Tab, fun(Mode) -> mnemon_cursor:continue(Mode, Cursor) end) end
+    end.
 
 lookup(Tab, Pos, Value) ->
-    case current(Tab) of
-        {copy, Copy} when Pos =:= 2 -> ets:lookup(Copy, Value);
-        {copy, Copy} -> ets:select(Copy, [{'$1', [{'=:=', {element, Pos, '$1'}, {const, Value}}], ['$1']}]);
-        Mode ->
-            case {count_lookup(Mode, Tab, Pos), Pos} of
-                {{Def, #{2 := Rows}}, 2} -> maps:get(mnemon_table:key_id(Def, Value), Rows, []);
-                {{_, #{Pos := Rows}}, _} -> maps:get(Value, Rows, []);
-                {_, 2} -> mnemon_records:read(Mode, Tab, Value);
-                _ -> mnemon_search:index_lookup(Mode, Tab, Value, Pos)
-            end
-    end.
+    within(Tab, fun(Mode) ->
+        case {count_lookup(Mode, Tab, Pos), Pos} of
+            {{Def, #{2 := Rows}}, 2} -> maps:get(mnemon_table:key_id(Def, Value), Rows, []);
+            {{_, #{Pos := Rows}}, _} -> maps:get(Value, Rows, []);
+            {_, 2} -> mnemon_records:read(Mode, Tab, Value);
+            _ -> mnemon_search:index_lookup(Mode, Tab, Value, Pos)
+        end
+    end).
 
 %% Returns the number of lookups in this query or, in a dirty one that has read the table, its records by position.
 count_lookup(Mode, Tab, Pos) ->

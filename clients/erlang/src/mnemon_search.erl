@@ -7,6 +7,9 @@
 -export([select/3, match_object/3, all_keys/2, index_read/4, index_match_object/4, index_lookup/4]).
 -export([plan/2, compile/2, superset/3, filtered/4, is_ground/1]).
 
+%% A request takes about as long as a scan of this many mirrored records.
+-define(SCANNED_ROWS, 1000).
+
 -type mode() :: mnemon_activity:mode().
 
 -spec select(mode(), atom(), ets:match_spec()) -> list().
@@ -24,10 +27,34 @@ select(Mode, Tab, Spec) ->
             Records = fun() -> merge(Mode, Def, Plan, candidates(Mode, Def, Plan, Spec)) end,
             Search = fun() -> ets:match_spec_run(Records(), Compiled) end,
             case Plan of
-                scan -> mirrored(Mode, Tab, fun(Mirror) -> ets:select(Mirror, Spec) end, Search);
+                scan when Mode =:= dirty -> scan(Def, Spec, Search);
                 _ -> Search()
             end
     end.
+
+%% A node's index is faster than a scan of a large mirror, but its reply may be too large.
+scan(#{name := Tab} = Def, Spec, Search) ->
+    Scan = fun() -> mirrored(dirty, Tab, fun(Mirror) -> ets:select(Mirror, Spec) end, Search) end,
+    IsLarge = mnemon_mirror:read(Tab, fun(Mirror) -> ets:info(Mirror, size) > ?SCANNED_ROWS end) =:= {ok, true},
+    case IsLarge andalso lists:all(fun(Clause) -> is_narrowed(Def, Clause) end, Spec) of
+        true -> try Search() catch exit:{aborted, _} -> Scan() end;
+        false -> Scan()
+    end.
+
+%% Whether a clause compares an indexed attribute with a constant.
+is_narrowed(#{index := Positions}, {Head, Guards, _}) ->
+    Indexed = [element(Pos, Head) || Pos <- Positions, is_tuple(Head), tuple_size(Head) >= Pos],
+    lists:any(fun is_ground/1, Indexed) orelse lists:any(fun(Guard) -> narrows(Indexed, Guard) end, Guards).
+
+narrows(Variables, {Op, One, Other}) when Op =:= 'andalso'; Op =:= 'and' ->
+    narrows(Variables, One) orelse narrows(Variables, Other);
+narrows(Variables, {Op, One, Other}) when Op =:= 'orelse'; Op =:= 'or' ->
+    narrows(Variables, One) andalso narrows(Variables, Other);
+narrows(Variables, {Op, One, Other}) ->
+    Compares = fun(Variable, Constant) -> lists:member(Variable, Variables) andalso is_ground(Constant) end,
+    lists:member(Op, ['==', '=:=', '<', '=<', '>', '>=']) andalso (Compares(One, Other) orelse Compares(Other, One));
+narrows(_Variables, _Guard) ->
+    false.
 
 mirrored(Mode, Tab, Local, Remote) ->
     case Mode =:= dirty andalso mnemon_mirror:read(Tab, Local) of

@@ -8,7 +8,39 @@ tests(Apps, _Members) ->
     [{atomic, ok} = Db:create_table(Tab, [{ram_copies, Apps}]) || Db <- [mnesia, mnemon], Tab <- [seat, door]],
     Compared = [{limit_under_a_lock, fun limit/2}, {exclusion, fun exclusion/2}, {deadlock, fun deadlock/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Apps), Run(mnemon, Apps)) end} || {Name, Run} <- Compared] ++
-        [{read_under_a_lost_lock, fun() -> lost_lock(Apps) end}].
+        [{read_under_a_lost_lock, fun() -> lost_lock(Apps) end},
+         {reads_of_a_cursor, fun() -> [cursor(Type, Apps) || Type <- [set, ordered_set, bag]] end}].
+
+%% A cursor reads only the pages that it needs, and a change to one of them makes its transaction run again.
+cursor(Type, [_, Other, _]) ->
+    {atomic, ok} = mnemon:create_table(q, [{type, Type}, {index, [val]}]),
+    {atomic, _} = mnemon:transaction(fun() -> [mnemon:write({q, K, old}) || K <- lists:seq(1, 600)] end),
+    Runs = counters:new(1, []),
+    Open = fun() -> qlc:cursor(mnemon:table(q, [{n_objects, 5}])) end,
+    {atomic, ok} = mnemon:transaction(fun() ->
+        counters:add(Runs, 1, 1),
+        Cursor = Open(),
+        [{q, Key, _} | _] = qlc:next_answers(Cursor, 3),
+        {memory, Bytes} = process_info(element(1, element(2, Cursor)), memory),
+        true = Bytes < 40000,
+        counters:get(Runs, 1) =:= 1 andalso erpc:call(Other, mnemon, dirty_delete, [q, Key]),
+        qlc:delete_cursor(Cursor),
+        mnemon:write({q, 0, old})
+    end),
+    2 = counters:get(Runs, 1),
+    Rest = fun Read('$end_of_table') -> []; Read({Records, Next}) -> Records ++ Read(mnemon:select(Next)) end,
+    {atomic, Outlives} = mnemon:transaction(fun() ->
+        ok = mnemon:write({q, 1000, old}),
+        [One, Two] = [Open(), Open()],
+        Heads = [qlc:next_answers(Cursor, 7) || Cursor <- [One, Two]],
+        ok = mnemon:write_lock_table(q),
+        All = lists:sort(mnemon:match_object({q, '_', old})),
+        All = lists:sort(hd(Heads) ++ qlc:next_answers(One, all_remaining)),
+        All = lists:sort(Rest(mnemon:select(q, [{{q, '_', old}, [], ['$_']}], 10, read))),
+        Two
+    end),
+    594 = length(qlc:next_answers(Outlives, all_remaining)),
+    {atomic, ok} = mnemon:delete_table(q).
 
 limit(Db, Apps) ->
     Take = fun(Seat) ->

@@ -40,13 +40,15 @@ own_writes() ->
 
 %% A chunk does not copy the mirror, and later ones miss no record although the table grows.
 chunks(Type) ->
-    {atomic, ok} = mnemon:create_table(c, [{ram_copies, [node()]}, {type, Type}]),
-    Write = fun(Keys) -> {atomic, _} = mnemon:transaction(fun() -> [mnemon:write({c, K, K}) || K <- Keys] end) end,
+    {atomic, ok} = mnemon:create_table(chunked, [{ram_copies, [node()]}, {type, Type}, {index, [val]}]),
+    Write = fun(Keys) -> {atomic, _} = mnemon:transaction(fun() -> [mnemon:write({chunked, K, K}) || K <- Keys] end) end,
     Write(lists:seq(1, 1000)),
-    {First, Cursor} = mnemon:async_dirty(fun() -> mnemon:select(c, [{{c, '$1', '_'}, [], ['$1']}], 10, read) end),
+    {First, Cursor} = mnemon:async_dirty(fun() -> mnemon:select(chunked, [{{chunked, '$1', '_'}, [], ['$1']}], 10, read) end),
     true = erts_debug:flat_size(Cursor) < 1000,
     Write(lists:seq(1001, 3000)),
     Rest = fun Read('$end_of_table') -> []; Read({Keys, Next}) -> Keys ++ Read(mnemon:select(Next)) end,
     Found = mnemon:async_dirty(fun() -> Rest({First, Cursor}) end),
     true = lists:sort([Key || Key <- Found, Key =< 1000]) =:= lists:seq(1, 1000),
-    {atomic, ok} = mnemon:delete_table(c).
+    Range = [{{chunked, '$1', '$2'}, [{'>', '$2', 5}, {'<', '$2', 8}], ['$1']}],
+    [6, 7] = lists:sort(mnemon:dirty_select(chunked, Range)),
+    {atomic, ok} = mnemon:delete_table(chunked).

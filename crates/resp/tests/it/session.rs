@@ -85,7 +85,11 @@ impl Client {
             Execution::Waiting(answering) => runtime()
                 .block_on(async { tokio::time::timeout(Duration::from_millis(10), answering).await })
                 .unwrap_or(Reply::NullArray.into()),
-            Execution::Behind(_) => panic!("this node has all rows, but {} waits", command[0].escape_ascii()),
+            // A write may wait for space in the log.
+            Execution::Behind(waiting) => {
+                self.inner.caught_up(runtime().block_on(waiting));
+                return self.call(command);
+            }
         };
         answer.to_bytes(self.inner.version())
     }

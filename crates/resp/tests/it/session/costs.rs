@@ -63,8 +63,6 @@ fn costs((elements, bytes): (usize, usize)) -> Vec<(&'static str, [u64; 3])> {
     let (mut client, values) = (node.node.client(), Values { elements, bytes, dump: Vec::new() });
     for command in values.commands() {
         run(&mut client, &command);
-        // A client waits if too much of the log is unwritten.
-        node.logged_bytes();
     }
     let samples = Vec::from_iter(Sample::all().filter(|sample| is_bounded(&mut client, *sample)));
     let mut measure = |sample: Sample, repetition| {
