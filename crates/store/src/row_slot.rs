@@ -83,9 +83,9 @@ pub(crate) trait RowSlot {
     /// The row for [`Op::Reinsert`], given the one that its planner has seen.
     ///
     /// # Errors
-    /// `Missing` if the operation does not follow a deletion.
+    /// `Missing` if the operation does not follow a deletion, or if an overlay gets a decoded one, which lacks that row.
     fn removed_row(&mut self, planned: Option<&Row>) -> Result<Option<Row>, OpError> {
-        Ok(planned.cloned())
+        planned.cloned().map(Some).ok_or(OpError::Missing)
     }
 
     /// Writes a value of plain bytes.

@@ -81,8 +81,13 @@ impl Pinned {
         for to in table.destinations_of_search(&portable)? {
             let part = self.read_at(table, to, Read::Select(portable.clone())).await?.objects()?;
             bytes += part.iter().map(Object::bytes).sum::<usize>();
-            crate::search_limit::check(bytes)?;
             found.extend(part);
+            // Each partition sends a whole page, of which only the first records overall are wanted.
+            if query.sort().is_some() {
+                found = selection::complete(table, query, found)?;
+                bytes = found.iter().map(Object::bytes).sum();
+            }
+            crate::search_limit::check(bytes)?;
         }
         selection::complete(table, query, found)
     }

@@ -17,7 +17,8 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     let mut client = Client::new(cluster, OBSERVER, None);
     for placement in ["COPIES n2,n3 STORAGE ram", "PARTITIONS 20 COPIES 2 STORAGE ram", "COPIES n2 KIND bag"]
     {
-        retry(cluster, &format!("T.CREATE invoices ATTRS id,shop,total,body INDEX shop {placement}")).await;
+        retry(cluster, &format!("T.CREATE invoices ATTRS id,shop,total,body INDEX shop,total {placement}"))
+            .await;
         let write =
             |id: usize| format!(r#"T.WRITE invoices [{id},{},{id},"{}"]"#, id % 2, "x".repeat(BODY_BYTES));
         let written = client.pipeline(&Vec::from_iter((0..INVOICES).map(write))).await;
@@ -40,6 +41,28 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
                 );
             }
         }
+        check_plans(cluster, placement).await;
         retry(cluster, "T.DROP invoices").await;
+    }
+}
+
+/// The queries that the planner answers without a scan.
+async fn check_plans(cluster: &Rc<Cluster>, placement: &str) {
+    let sales = "AS i JOIN shops AS s ON s.id=i.shop";
+    for (clauses, expected) in [
+        ("SELECT count(*)".to_owned(), r#"{"count(*)":300}"#),
+        (format!("{sales} SELECT min(i.total),max(i.total)"), r#"{"min(i.total)":1,"max(i.total)":299}"#),
+        (format!("{sales} SELECT i.id ORDER i.total LIMIT 3"), r#"{"i.id":1}{"i.id":3}{"i.id":5}"#),
+        (format!(r#"{sales} WHERE {{"id":1}} SELECT count(*)"#), r#"{"count(*)":150}"#),
+        (
+            r#"WHERE {"$or":[{"total":2},{"id":4},{"shop":1}]} SELECT count(*)"#.to_owned(),
+            r#"{"count(*)":152}"#,
+        ),
+    ] {
+        for node in [OBSERVER, 1] {
+            let reply = Client::new(cluster, node, None).call(&format!("T.JOIN invoices {clauses}")).await;
+            let Ok(Reply::Array(rows)) = reply else { panic!("{placement}: {clauses}: {reply:?}") };
+            assert_eq!(rows.iter().filter_map(text).collect::<String>(), expected, "{placement}: {clauses}");
+        }
     }
 }
