@@ -72,7 +72,14 @@ async fn a_join_sees_its_transactions_writes_and_conflicts_with_new_matches() {
 async fn a_sorted_join_holds_one_page_however_many_partitions_send_one() {
     let nodes = cluster("sorted_pages", 1).await;
     let users = nodes[0].define::<User>("users").ram().await.unwrap();
-    let orders = nodes[0].define::<Order>("orders").index("user").ram().partitioned(16).await.unwrap();
+    let orders = nodes[0]
+        .define::<Order>("orders")
+        .index("user")
+        .ram()
+        .partitioned(16)
+        .copies(Placement::Count(1))
+        .await
+        .unwrap();
     users.write(&User { id: 799, manager: None }).await.unwrap();
     let write = async |id| orders.write(&Order { id, user: id }).await;
     futures_util::future::try_join_all((0..800).map(write)).await.unwrap();
