@@ -188,7 +188,9 @@ mod tests {
 
     #[test]
     fn a_sequence_is_the_same_before_and_after_it_outgrows_the_packed_form() {
-        for (len, packed_count) in [(0, STRINGS_MAX), (20, PACKED_BYTES_MAX / 20), (255, 8), (256, 0)] {
+        for (len, packed_count) in
+            [(0, STRINGS_MAX), (20, PACKED_BYTES_MAX / 20), (255, PACKED_BYTES_MAX / 255), (256, 0)]
+        {
             let (mut sequence, mut model) = (Sequence::default(), Vec::new());
             for count in 1..=300 {
                 let (position, element) = (count * 7 % (model.len() + 1), vec![count as u8; len]);
