@@ -180,7 +180,8 @@ impl Catalog {
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         self.diagnostics.record_error(&error);
         if let StoreError::NoTable(id) = error
-            && let Some(name) = self.directory.moved.name_of(id)
+            // This node's replica of the group may have been removed.
+            && let Some(name) = self.directory.moved.name_of(id).or_else(|| id.is_shared().then(|| unnamed(id)))
         {
             return TableError::Transforming(name);
         }
@@ -360,5 +361,19 @@ impl Catalog {
 
     pub(crate) fn commit_tables(&self) -> CommitTables {
         CommitTables { diagnostics: self.diagnostics.clone(), directory: Arc::clone(&self.directory()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::ManualClock;
+
+    use super::*;
+
+    #[test]
+    fn a_commit_may_be_retried_if_its_replica_has_just_left_the_node() {
+        let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+        let error = catalog.explain(StoreError::NoTable(TableId(0x8008_0000)));
+        assert!(matches!(error, TableError::Transforming(_)), "{error}");
     }
 }
