@@ -17,6 +17,7 @@ mod process;
 mod records;
 mod role;
 mod rolling_restart;
+mod servers;
 
 pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms, Incident, Severity};
 pub use audit::{Audit, AuditEntry, Session};
@@ -40,6 +41,7 @@ pub use process::{
 pub use records::Records;
 pub use role::{Role, RoleSpec};
 pub use rolling_restart::{NodeToRestart, RestartNode, RollingRestart};
+pub use servers::{ChosenWork, ServerBacklog, ServerType, ServerTypes, ServerWork, Work};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

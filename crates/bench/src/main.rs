@@ -211,7 +211,7 @@ fn measure_in_process(
         report.failed("calls", "all", &error)?;
     }
     if options.wants(Bench::Servers)
-        && let Err(error) = servers::run(options, report)
+        && let Err(error) = servers::run(options, report, &peers.valkey)
     {
         report.failed("servers", "all", &error)?;
     }

@@ -1,15 +1,19 @@
-//! Durable servers on three nodes, compared with hand-written transactions on the same nodes.
+//! Durable servers on three nodes, compared with hand-written transactions on the same nodes, and with BullMQ.
 //!
 //! Each node is a copy of this program (`replica.rs`), because all of them must run the servers.
 
+mod jobs;
 pub(crate) mod replica;
 
 use std::io::{BufRead as _, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
+use crate::cluster::programs::{CONSUMERS, SyncedBullMq};
 use crate::command::Running;
 use crate::error::Error;
 use crate::options::Options;
+use crate::peer::Presence;
+use crate::peer::redis::Redis;
 use crate::process;
 use crate::report::{Record, Report};
 use crate::scratch::Scratch;
@@ -75,8 +79,13 @@ fn sum(replicas: &mut [Replica], order: &Order) -> Result<f64, Error> {
 ///
 /// # Errors
 /// Fails if a measurement fails or the results cannot be written.
-pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
+pub(crate) fn run(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    valkey: &Presence<Redis>,
+) -> Result<(), Error> {
     let mut replicas = start()?;
+    empty_jobs(options, report, &mut replicas, valkey)?;
     let figure =
         |name: &str, value: f64| Record::new("servers").with("figure", name).figure("mnemon", Some(value));
     for (name, keys) in [("calls per second on 10,000 keys", MANY_KEYS), ("calls per second on one key", 1)] {
@@ -109,6 +118,31 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
             .map(|round| longest_call(round % NODES, is_graceful))
             .collect::<Result<Vec<_>, _>>()?;
         report.add(figure(name, calls.iter().copied().fold(0.0, f64::max)).figures("rounds", &calls))?;
+    }
+    Ok(())
+}
+
+/// Both products keep one job in progress per consumer, and add the next when its completion has been committed.
+fn empty_jobs(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    replicas: &mut [Replica],
+    valkey: &Presence<Redis>,
+) -> Result<(), Error> {
+    let peer = SyncedBullMq::start(valkey)?;
+    if let Err(reason) = &peer {
+        report.absent("servers", "bullmq", reason)?;
+    }
+    for consumers in CONSUMERS {
+        let (mut ours, mut theirs, time) = (Vec::new(), Vec::new(), options.phase());
+        for _ in 0..options.runs {
+            ours.push(sum(replicas, &Order::Jobs { tasks: (consumers / NODES) as u64, time })?);
+            theirs.extend(peer.as_ref().ok().map(|peer| peer.jobs_per_second(consumers, time)).transpose()?);
+        }
+        let (name, pairs) = (format!("empty jobs per second, {consumers} at a time"), ratios(&ours, &theirs));
+        let record = Record::new("servers").with("figure", name).figure("mnemon", median(&ours));
+        let record = record.with("peer", "BullMQ on Valkey").figure("peer_figure", median(&theirs));
+        report.add(record.figure("ratio", median(&pairs)).figures("ratios", &pairs))?;
     }
     Ok(())
 }

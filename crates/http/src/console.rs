@@ -67,7 +67,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The console's files: name, content type and content.
-const FILES: [(&str, &str, &str); 32] = [
+const FILES: [(&str, &str, &str); 33] = [
     ("alarms.md", "text/plain; charset=utf-8", include_str!("console/alarms.md")),
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
@@ -82,6 +82,7 @@ const FILES: [(&str, &str, &str); 32] = [
     ("metrics.js", SCRIPT, include_str!("console/metrics.js")),
     ("chart.js", SCRIPT, include_str!("console/chart.js")),
     ("clients.js", SCRIPT, include_str!("console/clients.js")),
+    ("servers.js", SCRIPT, include_str!("console/servers.js")),
     ("processes.js", SCRIPT, include_str!("console/processes.js")),
     ("backups.js", SCRIPT, include_str!("console/backups.js")),
     ("commands.js", SCRIPT, include_str!("console/commands.js")),

@@ -67,6 +67,7 @@ mod records;
 mod rolling_restart;
 mod route;
 mod server;
+mod servers;
 mod sessions;
 mod show;
 mod stream;

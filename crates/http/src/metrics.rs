@@ -6,6 +6,7 @@
 
 mod cluster;
 mod data_directory;
+mod servers;
 mod table_latency;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::api::Severity;
 use crate::exposition::{Exposition, Kind};
 use crate::history::Machine;
 use crate::monitored_node::{Check, Counts, Latency, MonitoredNode};
+use crate::servers::Measured;
 
 /// The maximum number of tables that get their own `table` label. The oldest tables are chosen, so that
 /// labels are stable unless a table is dropped. All other tables are summed under `(other)`, which is not a
@@ -51,7 +53,12 @@ impl HttpStats {
 }
 
 /// All metrics as text. Omits tables that the caller may not read. O(tables × shards).
-pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats, rights: TableRights<'_>) -> String {
+pub(crate) fn expose(
+    node: &dyn MonitoredNode,
+    http: &HttpStats,
+    servers: &[Measured],
+    rights: TableRights<'_>,
+) -> String {
     let mut text = Exposition::default();
     write_node_metrics(node, &mut text);
     write_check_metrics(&node.checks(), &mut text);
@@ -79,6 +86,7 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats, rights: TableRi
     if let Some(backups) = node.backups() {
         write_backup_metrics(backups, &mut text);
     }
+    servers::write_server_metrics(servers, &mut text);
     write_http_metrics(http, &mut text);
     write_limit_metrics(node, &mut text);
     write_process_metrics(node, &mut text);

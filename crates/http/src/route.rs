@@ -23,7 +23,7 @@ use crate::metrics::{HttpStats, expose};
 use crate::monitored_node::MonitoredNode;
 use crate::sessions::Sessions;
 use crate::throttle::Throttle;
-use crate::{backups, changes, exposition, show};
+use crate::{backups, changes, exposition, servers, show};
 
 /// State shared by all requests.
 #[derive(Clone)]
@@ -63,8 +63,9 @@ pub(crate) async fn probe(probe: Probe, State(shared): State<Shared>, RawQuery(q
 
 pub(crate) async fn metrics(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
     let stats = shared.stats.clone();
+    let servers = servers::measure(shared.node.catalog(), caller.rights(&*shared.node)).await;
     run_blocking(shared.node, move |node| {
-        plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats, caller.rights(node)))
+        plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats, &servers, caller.rights(node)))
     })
     .await
 }

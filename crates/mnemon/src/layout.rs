@@ -8,11 +8,13 @@
 mod matching;
 mod reading;
 mod unknown_fields;
+mod value;
 mod variants;
 mod writing;
 
 pub(crate) use matching::{LayoutMismatch, fits, order_of, place_of_field, unknown_attributes, with_fields};
 pub(crate) use unknown_fields::keep_unknown_fields;
+pub use value::ValueCodec;
 pub(crate) use variants::decode_term;
 
 use std::sync::atomic::AtomicBool;

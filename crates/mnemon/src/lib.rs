@@ -109,6 +109,8 @@ mod migration_guard;
 mod node;
 mod range;
 mod search;
+#[doc(hidden)]
+pub mod servers_support;
 #[cfg(feature = "tower-sessions")]
 mod sessions;
 mod shape;

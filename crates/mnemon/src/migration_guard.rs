@@ -18,10 +18,8 @@ impl MigrationGuard {
     pub(crate) fn new(catalog: &Catalog, schema: &Schema, is_typed: bool) -> Self {
         let (migrations, faults) =
             (is_typed.then_some(schema.migrations().len()), catalog.type_faults().clone());
-        if is_typed {
-            faults.opened(schema.name());
-        }
-        Self { migrations, faults, alive: Arc::default() }
+        let alive = migrations.map(|count| faults.opened(schema.name(), count)).unwrap_or_default();
+        Self { migrations, faults, alive }
     }
 
     fn allows(&self, schema: &Schema) -> bool {
@@ -34,8 +32,8 @@ impl MigrationGuard {
             return Ok(());
         }
         // `schema` may be that of an old event, or of a migration that is going to fail.
-        if !self.allows(&table.schema()) {
-            self.faults.lock_out(schema.name(), &self.alive);
+        if let Some(count) = self.migrations.filter(|_| !self.allows(&table.schema())) {
+            self.faults.used(schema.name(), count, &self.alive);
         }
         Err(Error::BadSchema(format!(
             "table {:?} was migrated or restored after this program opened it; open it again with its migrations",

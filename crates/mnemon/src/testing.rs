@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Index;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
@@ -13,6 +14,7 @@ use crate::table::to_ms;
 use crate::{Clock, ManualClock, Node, NodeBuilder, StartError, SystemClock};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_FILES: u64 = 10_240;
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -161,6 +163,36 @@ impl TestCluster {
     pub fn advance(&self, time: Duration) {
         self.clock.0.advance(to_ms(time));
         self.nodes.iter().for_each(|node| node.catalog().maintenance().skip_group_times());
+    }
+
+    /// Waits until the durable servers of the running nodes are idle: no handler or effect is running, and no message, timer
+    /// or effect is due, or will be retried within a second. Use [`advance`](Self::advance) to reach later ones.
+    ///
+    /// # Panics
+    /// If they are still busy after 30 seconds. The message names the work.
+    pub async fn until_idle(&self) {
+        let deadline = tokio::time::Instant::now() + IDLE_TIMEOUT;
+        while let Some(obstacle) = self.find_work().await {
+            assert!(tokio::time::Instant::now() < deadline, "the servers are not idle: {obstacle}");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn find_work(&self) -> Option<String> {
+        let running = self.nodes.iter().filter(|node| node.is_running());
+        let queues = Vec::from_iter(running.flat_map(|node| node.catalog().diagnostics.queues.list()));
+        let ended = Vec::from_iter(queues.iter().map(|(.., counters)| counters.ended.load(SeqCst)));
+        for (name, queue, _) in &queues {
+            match queue.next_due().await {
+                Ok(None) => {}
+                Ok(Some(work)) => return Some(format!("{name} have {work:?}")),
+                Err(error) => return Some(format!("the work of {name} cannot be read: {error}")),
+            }
+        }
+        // Anything that has run meanwhile may have added work to a table that was already read.
+        let busy =
+            queues.iter().zip(ended).find(|((.., counters), ended)| counters.started.load(SeqCst) != *ended);
+        busy.map(|((name, ..), _)| format!("a handler or an effect of {name} is running"))
     }
 
     /// The clock of the nodes, for a program that reads the time itself.

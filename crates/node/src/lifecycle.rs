@@ -50,6 +50,7 @@ impl Lifecycle {
         let is_alone_on_disc = self.cluster.is_none() && self.disc.strong_count() > 0;
         let cause = cause.or_else(|| is_alone_on_disc.then(volume::describe_stall).flatten());
         let cause = cause.or_else(|| self.catalog.load_failure().map(|cause| cause.to_string()));
+        let cause = cause.or_else(|| self.catalog.lockout());
         cause.or_else(|| Some(format!("table {:?} is still loading", self.catalog.loading().first()?.table)))
     }
 }

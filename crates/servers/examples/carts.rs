@@ -112,9 +112,8 @@ async fn main() -> Result<(), BoxError> {
     carts.call("ada", Message::Checkout).await?;
     println!("{}", mailbox.recv().await.ok_or("no mail")?);
 
-    let mut changes = stock.subscribe()?;
     cluster.advance(Duration::from_mins(15));
-    changes.recv().await?;
+    cluster.until_idle().await;
     let left = stock.get("tea").await?.map_or(0, |stock| stock.left);
     println!("bob's cart has expired, and {left} packs of tea are left");
     assert_eq!(left, 3);

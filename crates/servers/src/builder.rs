@@ -1,16 +1,15 @@
 //! Configures a type of server, and opens its tables.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon::{Consistency, Durability, Kind, Node, Placement, Schema, TableBuilder, Term};
+use mnemon::servers_support::KeyIdentity;
+use mnemon::{Consistency, Kind, Node, Placement, TableBuilder};
 
-use crate::replies::CALL_LIFETIME;
-use crate::service::{Service, Settings, Tables};
+use crate::codecs::Codecs;
+use crate::service::Service;
+use crate::settings::{Retries, Settings};
+use crate::tables::{Tables, is_local, placed};
 use crate::{Error, Server, Servers};
-
-/// The default number of copies.
-const COPIES: u16 = 3;
 
 /// The settings of a type of server. Use the same ones on all nodes. Returned by [`Servers::builder`].
 #[must_use = "a builder does nothing until `open` or `start` is called"]
@@ -20,6 +19,8 @@ pub struct Builder<S> {
     copies: Option<Placement>,
     configure: Box<dyn FnOnce(TableBuilder<S>) -> TableBuilder<S> + Send>,
     settings: Settings,
+    /// Overrides the retries that `attempts` and `backoff` have set for effects.
+    effect_retries: Option<Retries>,
 }
 
 impl<S: Server> Builder<S> {
@@ -30,11 +31,12 @@ impl<S: Server> Builder<S> {
             copies: None,
             configure: Box::new(|table| table),
             settings: Settings::default(),
+            effect_retries: None,
         }
     }
 
     /// The nodes that store the tables. Default for new ones: the cluster's default placement. If that is local, all
-    /// nodes of a cluster that has up to three, and three nodes of a larger one. Existing tables gain copies as
+    /// nodes. Existing tables gain copies as
     /// [`TableBuilder::on_difference`] describes. In a cluster, local tables are refused unless they are requested with
     /// [`Placement::Local`], because every node would run its own server for a key.
     pub fn copies(mut self, placement: Placement) -> Self {
@@ -57,19 +59,39 @@ impl<S: Server> Builder<S> {
         self
     }
 
-    /// How often a sent message, a timer or an effect may fail before it becomes a dead letter. Default: 10.
+    /// How often a sent message, a timer or an effect may fail before it becomes a dead letter. Default: 10, and 50 for effects.
     pub fn attempts(mut self, attempts: u32) -> Self {
-        self.settings.attempts = attempts;
+        (self.settings.retries.attempts, self.settings.effect_retries.attempts) = (attempts, attempts);
         self
     }
 
-    /// The delay after the first failure, which doubles up to `longest`. Default: 100 ms and one minute.
+    /// The delay after the first failure, which doubles up to `longest`. Default: 100 ms and one minute, or one hour for effects.
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
-        self.settings.backoff = (first, longest);
+        for retries in [&mut self.settings.retries, &mut self.settings.effect_retries] {
+            (retries.first, retries.longest) = (first, longest);
+        }
         self
     }
 
-    /// How long replies are kept for [`Servers::call_once`]. It must be at least twice the call timeout. Zero switches
+    /// Overrides [`attempts`](Self::attempts) and [`backoff`](Self::backoff) for effects, whose default retries last 35 hours.
+    pub fn effect_retries(mut self, attempts: u32, first: Duration, longest: Duration) -> Self {
+        self.effect_retries = Some(Retries { attempts, first, longest });
+        self
+    }
+
+    /// The number of effects that each node performs at a time. Default: 512.
+    pub fn effect_concurrency(mut self, effects: usize) -> Self {
+        self.settings.effect_concurrency = effects;
+        self
+    }
+
+    /// How long an effect may run before it counts as failed. Default: the [handler timeout](Self::handler_timeout).
+    pub fn effect_timeout(mut self, time: Duration) -> Self {
+        self.settings.effect_timeout = Some(time);
+        self
+    }
+
+    /// How long idempotency keys and their replies are kept. It must be at least twice the call timeout. Zero switches
     /// deduplication off, so that any call may take effect more than once. Default: 24 hours.
     pub fn retention(mut self, time: Duration) -> Self {
         self.settings.retention = time;
@@ -82,7 +104,7 @@ impl<S: Server> Builder<S> {
         self
     }
 
-    /// How long a handler or an effect may run before it counts as failed. Default: 30 seconds.
+    /// How long a handler may run before it counts as failed. Default: 30 seconds.
     pub fn handler_timeout(mut self, time: Duration) -> Self {
         self.settings.handler_timeout = time;
         self
@@ -98,10 +120,11 @@ impl<S: Server> Builder<S> {
     ///
     /// # Errors
     /// Same as `Servers::open`.
-    pub async fn open(self) -> Result<Servers<S>, Error> {
+    pub async fn open(mut self) -> Result<Servers<S>, Error> {
+        self.settings.effect_retries = self.effect_retries.unwrap_or(self.settings.effect_retries);
         let refuse =
             |cause: &str| Err(Error::NotStarted { servers: self.name.clone(), cause: cause.to_owned() });
-        if let Some(cause) = invalid_setting(&self.settings) {
+        if let Some(cause) = self.settings.fault() {
             return refuse(cause);
         }
         let (node, name) = (&self.node, &self.name);
@@ -123,7 +146,8 @@ impl<S: Server> Builder<S> {
                  `.copies(Placement::All)`, or keep that with `.copies(Placement::Local)`",
             );
         }
-        let tables = open_tables(node, name, schema.placement(), is_placed).await?;
+        let keys = KeyIdentity::of(&table);
+        let tables = Tables::open(node, &schema, is_placed, &keys).await?;
         let others = [
             tables.inbox.schema(),
             tables.outbox.schema(),
@@ -134,7 +158,10 @@ impl<S: Server> Builder<S> {
             let other = other.name();
             return refuse(&format!("only one of the tables {name:?} and {other:?} is local; replicate it"));
         }
-        Ok(Servers { table, service: Arc::new(Service::new(self.node, self.name, self.settings, tables)) })
+        Ok(Servers {
+            table,
+            service: Service::new(self.node, self.name, self.settings, tables, keys, Codecs::of::<S>()),
+        })
     }
 
     /// Like [`Servers::start`], with these settings.
@@ -148,72 +175,9 @@ impl<S: Server> Builder<S> {
     }
 }
 
-fn invalid_setting(settings: &Settings) -> Option<&'static str> {
-    if settings.mailbox_limit == 0 || settings.attempts == 0 {
-        Some("`mailbox_limit` and `attempts` must be at least 1")
-    } else if settings.call_timeout > CALL_LIFETIME / 2 {
-        Some("`call_timeout` must be at most five minutes")
-    } else if !settings.retention.is_zero() && settings.retention < 2 * settings.call_timeout {
-        Some("`retention` must be at least twice `call_timeout`")
-    } else {
-        None
-    }
-}
-
-fn is_local(schema: &Schema) -> bool {
-    *schema.placement() == Placement::Local
-}
-
 fn default_placement(node: &Node, configured: &Placement) -> Placement {
-    if *configured != Placement::Local || node.cluster().is_standalone() {
-        configured.clone()
-    } else if node.cluster().nodes().len() > usize::from(COPIES) {
-        Placement::Count(COPIES)
-    } else {
-        // A fixed count would stay below three if the other nodes have yet to join.
-        Placement::All
-    }
-}
-
-/// Without a `placement`, the table keeps the placement and storage that it has.
-fn placed<T>(node: &Node, table: TableBuilder<T>, placement: Option<Placement>) -> TableBuilder<T> {
-    let Some(placement) = placement else { return table };
-    let table = if node.has_data_directory() { table.disc(Durability::Commit) } else { table };
-    // The tables of a standalone node are not meant to stay local if it enters a cluster.
-    if placement == Placement::Local && node.cluster().is_standalone() {
-        table
-    } else {
-        table.copies(placement)
-    }
-}
-
-/// Opens the tables that accompany the states. New ones are placed with the states, so that one log entry commits to all.
-/// So are local ones, and all of them if the program has stated the placement.
-async fn open_tables(
-    node: &Node,
-    name: &str,
-    placement: &Placement,
-    is_placed: bool,
-) -> Result<Tables, mnemon::Error> {
-    let existing = node.table_names();
-    let [inbox, outbox, replies, dead_letters] =
-        ["inbox", "outbox", "replies", "dead_letters"].map(|suffix| format!("{name}_{suffix}"));
-    let is_left_behind = |name: &str| {
-        *placement != Placement::Local
-            && node.table::<Vec<Term>>(name).is_ok_and(|table| is_local(&table.schema()))
-    };
-    let place = |name: &String| {
-        (is_placed || !existing.contains(name) || is_left_behind(name)).then(|| placement.clone())
-    };
-    Ok(Tables {
-        inbox: placed(node, node.define(&inbox).keep_undeclared(), place(&inbox))
-            .kind(Kind::OrderedSet)
-            .await?,
-        outbox: placed(node, node.define(&outbox).keep_undeclared(), place(&outbox)).await?,
-        replies: placed(node, node.define(&replies).keep_undeclared(), place(&replies)).await?,
-        dead_letters: placed(node, node.define(&dead_letters).keep_undeclared(), place(&dead_letters))
-            .await?,
-    })
+    let is_usable = *configured != Placement::Local || node.cluster().is_standalone();
+    if is_usable { configured.clone() } else { Placement::All }
 }
 
 impl<S> std::fmt::Debug for Builder<S> {

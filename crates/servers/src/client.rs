@@ -17,6 +17,8 @@ use crate::{Error, routing};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// The number of nodes that may vanish while they have one call. The call may be what ends their processes.
+const LOST_NODES_MAX: usize = 2;
 
 /// The key hash and number of each unfinished call of a session.
 #[derive(Default)]
@@ -58,7 +60,7 @@ pub(crate) async fn call(
     message: Term,
     id: Option<&str>,
 ) -> Result<Term, Error> {
-    let (hash, deadline) = (routing::hash(&key), Instant::now() + service.settings.call_timeout);
+    let (hash, deadline) = (routing::hash(service, &key), Instant::now() + service.settings.call_timeout);
     let new_try = || {
         let (origin, ticket) = match id {
             Some(id) => (Origin::Keyed(id.to_owned()), None),
@@ -74,6 +76,7 @@ pub(crate) async fn call(
     let mut in_doubt = None;
     let servers = || service.name.clone();
     let (mut tried, mut pause) = (Vec::<String>::new(), FIRST_PAUSE);
+    let mut lost_nodes = 0;
     let mut cause = "no reachable node runs them".to_owned();
     let error = loop {
         let untried =
@@ -81,7 +84,10 @@ pub(crate) async fn call(
         if let Some(member) = untried.max_by_key(|member| routing::rank(member.node(), hash)) {
             let was_in_doubt = in_doubt.is_some();
             let (request, ticket) = in_doubt.take().unwrap_or_else(new_try);
-            let response = ask(service, &member, &request, deadline).await;
+            let response = ask(service, &member, &request, deadline).await.unwrap_or_else(|lost| {
+                lost_nodes += 1;
+                Response::Unknown(lost.to_string())
+            });
             in_doubt =
                 (was_in_doubt || matches!(response, Response::Unknown(_))).then_some((request, ticket));
             match response {
@@ -89,10 +95,14 @@ pub(crate) async fn call(
                 Response::Failed(cause) => break Error::Failed { servers: servers(), cause },
                 Response::Panicked(cause) => break Error::Panicked { servers: servers(), cause },
                 Response::MailboxFull => break Error::MailboxFull { servers: servers() },
+                Response::KeyReused => return Err(Error::KeyReused { servers: servers() }),
                 Response::Blocked(obstacle) => cause = obstacle,
                 Response::Refused(obstacle) | Response::Unknown(obstacle) => {
                     cause = format!("{obstacle} (node {})", member.node());
                     tried.push(member.node().to_owned());
+                    if lost_nodes >= LOST_NODES_MAX {
+                        break Error::Unavailable { servers: servers(), cause };
+                    }
                     if Instant::now() < deadline {
                         continue;
                     }
@@ -116,25 +126,30 @@ pub(crate) async fn call(
     })
 }
 
+/// Fails if the node may have received the call, but has not responded.
 async fn ask(
     service: &Service,
     member: &RemoteServer<Dispatcher>,
     request: &Request,
     deadline: Instant,
-) -> Response {
+) -> Result<Response, cluster::Error> {
     let host = service.host.lock().upgrade().filter(|_| member.node() == service.node.name());
     if let Some(host) = host {
         let (respond, response) = oneshot::channel();
         host.enqueue_call(Call { request: request.clone(), responder: Responder::Local(respond).into() });
         let response = timeout_at(deadline, response).await.ok().and_then(Result::ok);
-        return response.unwrap_or_else(|| Response::Unknown("the server has not replied".to_owned()));
+        return Ok(response.unwrap_or_else(|| Response::Unknown("the server has not replied".to_owned())));
     }
     match member.call_within(request, deadline.saturating_duration_since(Instant::now())).await {
-        Ok(response) => response,
         Err(error @ (cluster::Error::TooLarge { .. } | cluster::Error::Unserializable(_))) => {
-            Response::Failed(error.to_string())
+            Ok(Response::Failed(error.to_string()))
         }
-        Err(error) if error.is_retryable() => Response::Refused(error.to_string()),
-        Err(error) => Response::Unknown(error.to_string()),
+        Err(error) if error.is_retryable() => Ok(Response::Refused(error.to_string())),
+        Err(error) if is_reachable(service, member.node()) => Ok(Response::Unknown(error.to_string())),
+        other => other,
     }
+}
+
+fn is_reachable(service: &Service, node: &str) -> bool {
+    service.node.cluster().nodes().iter().any(|status| status.name == node && status.down.is_none())
 }

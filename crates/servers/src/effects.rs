@@ -5,46 +5,123 @@
 
 use std::time::Duration;
 
-use mnemon::Transaction;
 use mnemon::otp::ExitReason;
+use mnemon::servers_support::WorkKind;
+use mnemon::{Term, Transaction};
 
-use crate::behaviour::{Fault, guarded};
+use crate::crashes::{self, Verdict};
 use crate::dead_letters::record_failure;
+use crate::entry::Entry;
+use crate::fault::{Fault, guarded};
 use crate::host::Host;
-use crate::inbox::Entry;
+use crate::ids;
+use crate::mailbox::Mailbox;
+use crate::service::Service;
 
 /// The time that is allowed for recording the result of an effect.
-const RECORDING_TIME: Duration = Duration::from_secs(5);
+pub(crate) const RECORDING_TIME: Duration = Duration::from_secs(5);
+/// How long an effect may continue after a shutdown has begun. A node waits 30 seconds for its program's processes.
+pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 
-pub(crate) async fn run(host: &Host, entry: Entry) -> ExitReason {
-    let effect = match host.behaviour.effect(&entry.payload, entry.id.name()) {
+/// `shutdown` completes when the process is asked to exit.
+pub(crate) async fn run(host: &Host, offered: Entry, shutdown: impl Future<Output = ()>) -> ExitReason {
+    let (service, id, mut shutdown) = (&*host.service, offered.stable_id(), std::pin::pin!(shutdown));
+    let _activity = service.activity();
+    let effect = match host.behaviour.effect(&offered.payload, &id) {
         Ok(effect) => effect,
         Err(fault) => {
-            host.report_stuck(&fault.to_string());
+            host.waits.report(&fault);
             return ExitReason::Normal;
         }
     };
-    let (service, id, outbox) = (&*host.service, &entry.id, &host.service.tables.outbox);
-    let claim = |transaction: Transaction| async move {
-        let due = transaction.get(outbox, id).await?.filter(|entry| entry.due_ms <= service.now_ms());
-        let Some(entry) = due else { return Ok::<_, mnemon::Error>(None) };
-        let due_ms = service.ms_after(service.settings.handler_timeout.saturating_add(RECORDING_TIME));
-        transaction.write(outbox, &Entry { due_ms, ..entry }).await.map(|()| Some(due_ms))
+    let alone = match crashes::verdict(service, &offered) {
+        Verdict::Alone => tokio::select! {
+            alone = service.run_alone() => Some(alone),
+            () = &mut shutdown => return ExitReason::Shutdown,
+        },
+        _ => None,
     };
-    let Ok(Some(claimed_ms)) = service.node.transaction(claim).await else { return ExitReason::Normal };
-    let result = &guarded(service.settings.handler_timeout, effect).await;
-    let record = |transaction: Transaction| async move {
-        let Err(fault) = result else { return transaction.remove(outbox, id).await };
-        match transaction.get(outbox, id).await?.filter(|entry| entry.due_ms == claimed_ms) {
-            Some(entry) => record_failure(service, &transaction, entry, fault.to_string()).await.map(drop),
-            None => Ok(()),
-        }
+    let Ok(Some(claimed)) = claim(host, &offered, alone.is_some()).await else { return ExitReason::Normal };
+    let grace = async {
+        shutdown.await;
+        tokio::time::sleep(SHUTDOWN_GRACE).await;
     };
-    if let Err(error) = service.node.transaction(record).await {
+    let result = tokio::select! {
+        result = guarded("effect_timeout", service.settings.effect_timeout(), effect) => Some(result),
+        () = grace => None,
+    };
+    if let Err(error) = record(host, &claimed, result.as_ref()).await {
         tracing::warn!(servers = service.name, %error, "cannot record the result of an effect; it will run again");
     }
     match result {
-        Err(Fault::Panicked(reason)) => reason.clone(),
+        Some(Err(Fault::Panicked(reason))) => reason,
         _ => ExitReason::Normal,
     }
+}
+
+/// Returns the postponed entry if this process may perform it.
+async fn claim(host: &Host, offered: &Entry, is_alone: bool) -> Result<Option<Entry>, mnemon::Error> {
+    let (service, outbox) = (&*host.service, &host.service.tables.outbox);
+    let claim = |transaction: Transaction| async move {
+        let due =
+            transaction.get(outbox, &offered.id).await?.filter(|entry| entry.due_ms <= service.now_ms());
+        let Some(entry) = due else { return Ok::<_, mnemon::Error>((None, None)) };
+        match crashes::verdict(service, &entry) {
+            Verdict::Never => Ok((None, Some(crashes::set_aside(host, &transaction, entry).await?))),
+            Verdict::Alone if !is_alone => Ok((None, None)),
+            _ => {
+                let due_ms =
+                    service.ms_after(service.settings.effect_timeout().saturating_add(RECORDING_TIME));
+                let claimed = crashes::with_run(service, entry.postponed(due_ms), is_alone);
+                transaction.write(outbox, &claimed).await.map(|()| (Some(claimed), None))
+            }
+        }
+    };
+    let (claimed, failure) = service.node.transaction(claim).await?;
+    failure.inspect(|failure| failure.report(service));
+    Ok(claimed)
+}
+
+/// Without a `result`, the effect was cancelled, and is handed over to another node.
+async fn record(
+    host: &Host,
+    claimed: &Entry,
+    result: Option<&Result<Option<Term>, Fault>>,
+) -> Result<(), mnemon::Error> {
+    let (service, id, outbox) = (&*host.service, &claimed.id, &host.service.tables.outbox);
+    let record = |transaction: Transaction| async move {
+        let Some(mut entry) = transaction.get(outbox, id).await? else { return Ok(None) };
+        match result {
+            Some(Ok(message)) => {
+                transaction.remove(outbox, id).await?;
+                if let Some(message) = message {
+                    deliver(service, &transaction, &entry, message.clone()).await?;
+                }
+            }
+            // Another node has claimed it since.
+            _ if entry.due_ms != claimed.due_ms => {}
+            Some(Err(fault)) => return record_failure(host, &transaction, entry, fault).await.map(Some),
+            None => {
+                entry.runs.retain(|run| run.0 != service.session);
+                transaction.write(outbox, &entry.postponed(0)).await?;
+            }
+        }
+        Ok(None)
+    };
+    service.node.transaction(record).await?.inspect(|failure| failure.report(service));
+    if let Some(Ok(_)) = result {
+        service.count_success(WorkKind::Effect, claimed.since_ms);
+    }
+    Ok(())
+}
+
+/// Sends an effect's server the message that reports its outcome. That cannot wait for room, because the effect is over.
+pub(crate) async fn deliver(
+    service: &Service,
+    transaction: &Transaction,
+    effect: &Entry,
+    message: Term,
+) -> Result<(), mnemon::Error> {
+    let id = ids::derive([&effect.stable_id().as_str().into()]);
+    Mailbox { service, key: effect.id.key(), transaction }.append(message, id, service.now_ms()).await
 }

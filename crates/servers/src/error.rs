@@ -3,6 +3,19 @@
 /// The error of a handler or an effect.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+/// Wraps the error of a handler or an effect for which no retry can succeed, such as a declined card. Its attempt is then
+/// the last: `return Err(Permanent::new("the card was declined").into())`.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct Permanent(BoxError);
+
+impl Permanent {
+    /// Wraps an error or a text.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(error.into())
+    }
+}
+
 /// An error from [`Servers`](crate::Servers). Unless a variant states otherwise, the operation had no effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -28,6 +41,20 @@ pub enum Error {
     MailboxFull {
         /// The name of the servers.
         servers: String,
+    },
+    /// The idempotency key has already been used for a different message, which has taken effect.
+    #[error("a server of {servers:?} has already received a different message with this idempotency key")]
+    KeyReused {
+        /// The name of the servers.
+        servers: String,
+    },
+    /// A cron expression or its time zone is invalid.
+    #[error("cannot use the schedule {schedule:?}: {cause}")]
+    BadSchedule {
+        /// The expression and the time zone.
+        schedule: String,
+        /// The reason.
+        cause: String,
     },
     /// No node could handle the call in time.
     #[error("no server of {servers:?} could handle the call in time: {cause}")]

@@ -3,19 +3,28 @@
 //! Invariant: a key has a slot exactly while one [`Activation`] for it exists. The activation travels to the supervisor
 //! and is then owned by the key's process, so a slot is never left without a process, however that exits.
 
+use std::collections::HashSet;
 use std::collections::hash_map::{Entry as MapEntry, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon::Term;
 use mnemon::otp::{Pid, ReplyTo};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 
 use crate::behaviour::Behaviour;
-use crate::inbox::{Entry, EntryId};
+use crate::entry::EntryId;
+use crate::routing::Owners;
 use crate::service::Service;
+use crate::waits::Waits;
 use crate::wire::{Request, Response};
+
+/// The number of keys that a node keeps busy with sent messages, and separately with timers.
+const BUSY_KEYS_MAX: usize = 512;
+/// How long other nodes may take over a key after its process has had to leave some work.
+const GIVEN_UP_TIME: Duration = Duration::from_secs(10);
 
 /// One type of server, as it runs on this node.
 pub(crate) struct Host {
@@ -23,8 +32,12 @@ pub(crate) struct Host {
     pub(crate) behaviour: Box<dyn Behaviour>,
     /// The process that receives activations.
     pub(crate) dispatcher: Mutex<Option<Pid>>,
-    /// When a stored message or effect last had to wait for new code or an operator, and why.
-    pub(crate) stuck: Mutex<Option<(Instant, String)>>,
+    pub(crate) owners: Owners,
+    pub(crate) waits: Waits,
+    /// The permits for keys with sent messages, and for keys with timers.
+    pub(crate) permits: [Arc<Semaphore>; 2],
+    /// The effects that have a process.
+    pub(crate) effects: Mutex<HashSet<EntryId>>,
     slots: Mutex<HashMap<Term, Slot>>,
 }
 
@@ -32,6 +45,8 @@ pub(crate) struct Host {
 struct Slot {
     work: Work,
     arrival: Arc<Notify>,
+    is_in_round: bool,
+    given_up_at: Option<Instant>,
 }
 
 /// The reasons for a key's process to run.
@@ -88,8 +103,20 @@ impl Drop for Call {
 
 impl Host {
     pub(crate) fn new(service: Arc<Service>, behaviour: Box<dyn Behaviour>) -> Self {
-        let (dispatcher, stuck, slots) = Default::default();
-        Self { service, behaviour, dispatcher, stuck, slots }
+        let (dispatcher, owners, waits, effects, slots) = Default::default();
+        let permits = std::array::from_fn(|_| Arc::new(Semaphore::new(BUSY_KEYS_MAX)));
+        Self { service, behaviour, dispatcher, owners, waits, permits, effects, slots }
+    }
+
+    /// Whether this node is handling the key's messages, or will when it has finished those of other keys.
+    pub(crate) fn is_working_on(&self, key: &Term) -> bool {
+        let has_backlog =
+            || self.permits.iter().any(|permits| permits.available_permits() < BUSY_KEYS_MAX / 2);
+        match self.slots.lock().get(key) {
+            Some(slot) if slot.given_up_at.is_some_and(|at| at.elapsed() < GIVEN_UP_TIME) => false,
+            Some(slot) if slot.is_in_round || !slot.work.is_empty() => true,
+            _ => has_backlog() && self.owners.owns(&self.service, key),
+        }
     }
 
     pub(crate) fn enqueue_call(self: &Arc<Self>, mut call: Call) {
@@ -106,12 +133,12 @@ impl Host {
     }
 
     /// Makes a key's process look at its mailbox, and at `entry` if that is a timer.
-    pub(crate) fn wake(self: &Arc<Self>, entry: Entry, permit: OwnedSemaphorePermit) {
-        self.add_work(entry.id.key().clone(), |work| {
+    pub(crate) fn wake(self: &Arc<Self>, entry: EntryId, permit: OwnedSemaphorePermit) {
+        self.add_work(entry.key().clone(), |work| {
             work.permit = Some(permit);
             // The scheduler offers any further timers again.
-            if entry.id.is_timer() && work.timers.len() < self.service.settings.mailbox_limit {
-                work.timers.push(entry.id);
+            if entry.is_timer() && work.timers.len() < self.service.settings.mailbox_limit {
+                work.timers.push(entry);
             }
         });
     }
@@ -140,10 +167,6 @@ impl Host {
             drop(self.service.node.system().send(dispatcher, activation));
         }
     }
-
-    pub(crate) fn report_stuck(&self, cause: &str) {
-        *self.stuck.lock() = Some((Instant::now(), cause.to_owned()));
-    }
 }
 
 /// The right to do the work of one key on this node.
@@ -154,17 +177,40 @@ pub(crate) struct Activation {
 }
 
 impl Activation {
-    /// Takes all waiting work. Returns `None` if none arrives within the idle timeout.
-    pub(crate) async fn next(&mut self) -> Option<Work> {
+    /// Takes all waiting work. Returns `None` if none arrives within the idle timeout. With a `retry`, it instead returns
+    /// after that pause at the latest, and adds those timers.
+    pub(crate) async fn next(&mut self, retry: Option<(Duration, Vec<EntryId>)>) -> Option<Work> {
         self.has_run = true;
+        let limit = retry.as_ref().map_or(self.host.service.settings.idle_timeout, |(pause, _)| *pause);
+        let mut is_forced = false;
         loop {
-            let take = |slot: &mut Slot| (std::mem::take(&mut slot.work), slot.arrival.clone());
+            let take = |slot: &mut Slot| {
+                slot.is_in_round = is_forced || !slot.work.is_empty();
+                (slot.is_in_round.then(|| std::mem::take(&mut slot.work)), slot.arrival.clone())
+            };
             let (work, arrival) = self.host.slots.lock().get_mut(&self.key).map(take)?;
-            if !work.is_empty() {
+            if let Some(mut work) = work {
+                work.timers.extend(retry.into_iter().flat_map(|(_, timers)| timers));
+                // A timer that is offered again while it waits would otherwise be tried once more in each round.
+                let mut seen = HashSet::new();
+                work.timers.retain(|timer| seen.insert(timer.clone()));
                 return Some(work);
             }
-            tokio::time::timeout(self.host.service.settings.idle_timeout, arrival.notified()).await.ok()?;
+            is_forced = tokio::time::timeout(limit, arrival.notified()).await.is_err();
+            if is_forced && retry.is_none() {
+                return None;
+            }
         }
+    }
+
+    /// Lets other nodes take over the key.
+    pub(crate) fn give_up(&self) {
+        self.host
+            .slots
+            .lock()
+            .get_mut(&self.key)
+            .into_iter()
+            .for_each(|slot| slot.given_up_at = Some(Instant::now()));
     }
 }
 

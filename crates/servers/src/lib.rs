@@ -42,36 +42,56 @@
 //! # How it works
 //!
 //! A call goes to the node that owns its key (`client`, `routing`), and waits in memory for the key's process (`host`).
-//! A sent message or a timer is a row of the inbox (`inbox`), whose key's owner notices when it is due (`scheduler`).
+//! A sent message or a timer is a row of the inbox (`entry`, `mailbox`), whose key's owner notices when it is due (`scheduler`).
 //! If the owner does not handle it, another node does (`takeover`).
 //! The process (`process`) handles the waiting messages in one transaction (`batch`), which deletes the rows that it has
 //! consumed and records the replies (`replies`). It keeps nothing between transactions, so a second process for the same
 //! key can only cause conflicts. Ownership therefore affects speed, but never the result.
+//! Failed work is retried and finally set aside (`dead_letters`), also if it ends the whole program (`crashes`).
 
+mod alarms;
+mod archive;
 mod batch;
 mod behaviour;
 mod builder;
 mod client;
+mod codecs;
 mod context;
+mod crashes;
 mod dead_letters;
 mod effects;
+mod entry;
 mod error;
+mod fault;
 mod host;
-mod inbox;
+mod ids;
+mod mailbox;
 mod process;
 mod replies;
 mod routing;
+mod schedule;
 mod scheduler;
+mod sending;
 mod server;
 mod servers;
 mod service;
+mod settings;
+mod tables;
 mod takeover;
+mod timers;
 mod tree;
+mod turn;
+mod waits;
 mod wire;
+mod work;
 
 pub use builder::Builder;
 pub use context::Context;
 pub use dead_letters::DeadLetter;
-pub use error::{BoxError, Error};
+pub use error::{BoxError, Error, Permanent};
+#[doc(inline)]
+pub use mnemon::servers_support::{Backlog, Pending, Work, WorkKind};
+pub use schedule::Schedule;
+pub use sending::Sending;
 pub use server::Server;
 pub use servers::Servers;

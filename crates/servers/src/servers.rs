@@ -3,13 +3,18 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-use mnemon::term::{from_term, to_term};
-use mnemon::{Node, Table, Transaction};
+use mnemon::servers_support::WorkQueue as _;
+use mnemon::term::to_term;
+use mnemon::{Node, Table, Term, Transaction};
 use serde::Serialize;
 
-use crate::behaviour::{self, Typed};
+use crate::behaviour::Typed;
 use crate::service::Service;
-use crate::{Builder, DeadLetter, Error, Server, client, dead_letters, inbox, tree};
+use crate::timers::Timer;
+use crate::turn::refuse_inside_handler;
+use crate::{
+    Backlog, Builder, DeadLetter, Error, Schedule, Sending, Server, Work, client, dead_letters, tree,
+};
 
 /// The servers of one type: one for each key. Cheap to clone.
 pub struct Servers<S> {
@@ -48,12 +53,17 @@ impl<S: Server> Servers<S> {
     pub async fn serve(&self, shared: S::Shared) -> Result<(), Error> {
         tree::start(
             &self.service,
-            Box::new(Typed::<S> { table: self.table.clone(), shared: Arc::new(shared) }),
+            Box::new(Typed::<S> {
+                service: self.service.clone(),
+                table: self.table.clone(),
+                shared: Arc::new(shared),
+            }),
         )
         .await
     }
 
-    /// Stops this node's servers. The other nodes take over their keys, and the handle stays usable.
+    /// Stops this node's servers. The other nodes take over their keys, and the handle stays usable. Running effects get up
+    /// to 20 seconds to finish, as they do at the node's shutdown, and are then handed over.
     pub async fn stop(&self) {
         tree::stop(&self.service).await;
     }
@@ -69,7 +79,7 @@ impl<S: Server> Servers<S> {
         S::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        self.call_as(None, to_term(key)?, message).await
+        self.call_as(None, self.key(key)?, message).await
     }
 
     /// Like [`call`](Self::call), but all calls to this key with the same `idempotency_key` take effect once, and return
@@ -77,7 +87,7 @@ impl<S: Server> Servers<S> {
     /// recorded, so it can be repeated.
     ///
     /// # Errors
-    /// Same as `call`.
+    /// Same as `call`, and [`Error::KeyReused`] if the first call had a different message.
     pub async fn call_once<K>(
         &self,
         key: &K,
@@ -88,21 +98,21 @@ impl<S: Server> Servers<S> {
         S::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        self.call_as(Some(idempotency_key), to_term(key)?, message).await
+        self.call_as(Some(idempotency_key), self.key(key)?, message).await
     }
 
-    async fn call_as(
-        &self,
-        id: Option<&str>,
-        key: mnemon::Term,
-        message: S::Message,
-    ) -> Result<S::Reply, Error> {
-        behaviour::refuse_inside_handler()?;
-        let reply = client::call(&self.service, key, to_term(&message)?, id).await?;
-        from_term(&reply).map_err(|cause| Error::UnreadableReply {
+    async fn call_as(&self, id: Option<&str>, key: Term, message: S::Message) -> Result<S::Reply, Error> {
+        refuse_inside_handler()?;
+        let codecs = &self.service.codecs;
+        let reply = client::call(&self.service, key, codecs.message.values.encode(message)?, id).await?;
+        codecs.reply.values.decode(&reply).map_err(|cause| Error::UnreadableReply {
             servers: self.service.name.clone(),
             cause: cause.to_string(),
         })
+    }
+
+    fn key<K: Serialize + ?Sized>(&self, key: &K) -> Result<Term, Error> {
+        Ok(self.service.keys.normalize(to_term(key)?))
     }
 
     /// Stores a message in the key's mailbox, and returns without waiting for the server. It is handled once, before
@@ -115,8 +125,7 @@ impl<S: Server> Servers<S> {
         S::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        behaviour::refuse_inside_handler()?;
-        inbox::send(&self.service, &to_term(key)?, &inbox::payload(&message)?).await
+        self.to(key).send(message).await
     }
 
     /// Like [`send`](Self::send), but the message is sent only if `transaction` commits.
@@ -133,7 +142,58 @@ impl<S: Server> Servers<S> {
         S::Key: Borrow<K>,
         K: Serialize + ?Sized,
     {
-        inbox::send_in(transaction, &self.service, to_term(key)?, inbox::payload(&message)?).await
+        self.to(key).send_in(transaction, message).await
+    }
+
+    /// Prepares to send a message with a delay or an idempotency key:
+    /// `servers.to("ada").after(delay).once("request-17").send(message)`.
+    pub fn to<K>(&self, key: &K) -> Sending<'_, S>
+    where
+        S::Key: Borrow<K>,
+        K: Serialize + ?Sized,
+    {
+        Sending::new(&self.service, self.key(key))
+    }
+
+    /// Like [`Context::schedule`](crate::Context::schedule), from outside the server. Setting the same period or cron
+    /// expression again changes no time, so every node can call this at every start.
+    ///
+    /// # Errors
+    /// [`Error::BadSchedule`], [`Error::InsideHandler`]; the errors of [`Node::transaction`].
+    pub async fn schedule<K>(
+        &self,
+        key: &K,
+        name: &str,
+        schedule: &Schedule,
+        message: S::Message,
+    ) -> Result<(), Error>
+    where
+        S::Key: Borrow<K>,
+        K: Serialize + ?Sized,
+    {
+        refuse_inside_handler()?;
+        let timer = &Timer { service: &self.service, key: &self.key(key)?, name };
+        let message = &self.service.codecs.message.store(message)?;
+        let set = |transaction| async move { timer.set(&transaction, schedule, message.clone()).await };
+        self.service.node.transaction(set).await
+    }
+
+    /// Like [`Context::cancel_timer`](crate::Context::cancel_timer), from outside the server.
+    ///
+    /// # Errors
+    /// [`Error::InsideHandler`]; the errors of [`Node::transaction`].
+    pub async fn cancel_timer<K>(&self, key: &K, name: &str) -> Result<(), Error>
+    where
+        S::Key: Borrow<K>,
+        K: Serialize + ?Sized,
+    {
+        refuse_inside_handler()?;
+        let timer = &Timer { service: &self.service, key: &self.key(key)?, name };
+        Ok(self
+            .service
+            .node
+            .transaction(|transaction| async move { timer.cancel(&transaction).await })
+            .await?)
     }
 
     /// The table of states. The servers see any change to it with their next message.
@@ -143,6 +203,7 @@ impl<S: Server> Servers<S> {
     }
 
     /// The messages and effects that have failed too often. The alarm `dead_letters` lasts until this table is empty.
+    /// To discard a letter, remove it.
     #[must_use]
     pub fn dead_letters(&self) -> &Table<DeadLetter> {
         &self.service.tables.dead_letters
@@ -152,10 +213,45 @@ impl<S: Server> Servers<S> {
     /// such letter.
     ///
     /// # Errors
-    /// Same as [`send`](Self::send).
+    /// [`Error::InsideHandler`]; the errors of [`Node::transaction`].
     pub async fn retry_dead_letter(&self, id: &str) -> Result<bool, Error> {
-        behaviour::refuse_inside_handler()?;
-        dead_letters::retry(&self.service, id).await
+        refuse_inside_handler()?;
+        Ok(dead_letters::retry(&self.service, id).await?)
+    }
+
+    /// Measures the unfinished work. It reads the rows, and stops after 100,000 messages and timers, and as many effects.
+    ///
+    /// # Errors
+    /// The errors of [`Table::find`].
+    pub async fn backlog(&self) -> Result<Backlog, Error> {
+        Ok(self.service.backlog().await?)
+    }
+
+    /// Lists up to `limit` stored messages, timers and effects: those that are due, and then the others by their time.
+    ///
+    /// # Errors
+    /// The errors of [`Table::find`].
+    pub async fn waiting(&self, limit: usize) -> Result<Vec<Work>, Error> {
+        Ok(self.service.list(false, limit).await?)
+    }
+
+    /// Makes [waiting](Self::waiting) work due now. For a schedule, that is its next run. Returns `false` if the work is gone,
+    /// or is an effect that is running.
+    ///
+    /// # Errors
+    /// [`Error::InsideHandler`]; the errors of [`Node::transaction`].
+    pub async fn retry_waiting(&self, id: &str) -> Result<bool, Error> {
+        refuse_inside_handler()?;
+        Ok(self.service.retry(false, id).await?)
+    }
+
+    /// Deletes [waiting](Self::waiting) work, which ends a schedule. Returns `false` if it is gone.
+    ///
+    /// # Errors
+    /// [`Error::InsideHandler`]; the errors of [`Table::remove`].
+    pub async fn discard_waiting(&self, id: &str) -> Result<bool, Error> {
+        refuse_inside_handler()?;
+        Ok(self.service.discard(false, id).await?)
     }
 }
 

@@ -1,54 +1,22 @@
 //! The state of one type of server that does not depend on its Rust types.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Weak;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
-use mnemon::{Node, Table};
+use mnemon::servers_support::{KeyIdentity, QueueCounters, WorkKind};
+use mnemon::{Node, Term};
 use parking_lot::Mutex;
 
-use crate::DeadLetter;
+use crate::archive::Archive;
 use crate::client::InFlight;
+use crate::codecs::Codecs;
 use crate::host::Host;
-use crate::inbox::Entry;
-use crate::replies::Replies;
-
-/// See the methods of [`Builder`](crate::Builder).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
-    pub(crate) mailbox_limit: usize,
-    pub(crate) attempts: u32,
-    pub(crate) backoff: (Duration, Duration),
-    pub(crate) retention: Duration,
-    pub(crate) call_timeout: Duration,
-    pub(crate) handler_timeout: Duration,
-    pub(crate) idle_timeout: Duration,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            mailbox_limit: 1_000,
-            attempts: 10,
-            backoff: (Duration::from_millis(100), Duration::from_mins(1)),
-            retention: Duration::from_hours(24),
-            call_timeout: Duration::from_secs(10),
-            handler_timeout: Duration::from_secs(30),
-            idle_timeout: Duration::from_secs(5),
-        }
-    }
-}
-
-/// The tables beside that of the states.
-pub(crate) struct Tables {
-    /// Sent messages and timers.
-    pub(crate) inbox: Table<Entry>,
-    /// Effects.
-    pub(crate) outbox: Table<Entry>,
-    pub(crate) replies: Table<Replies>,
-    pub(crate) dead_letters: Table<DeadLetter>,
-}
+use crate::ids;
+use crate::settings::Settings;
+use crate::tables::Tables;
 
 /// Shared by a [`Servers`](crate::Servers) handle, its clones and its processes.
 pub(crate) struct Service {
@@ -58,6 +26,10 @@ pub(crate) struct Service {
     pub(crate) groups: [String; 2],
     pub(crate) settings: Settings,
     pub(crate) tables: Tables,
+    pub(crate) archive: Archive,
+    pub(crate) keys: KeyIdentity,
+    pub(crate) codecs: Codecs,
+    pub(crate) counters: Arc<QueueCounters>,
     /// A random ID, which makes this handle's numbers unique.
     pub(crate) session: String,
     last_number: AtomicU64,
@@ -68,25 +40,45 @@ pub(crate) struct Service {
     pub(crate) host: Mutex<Weak<Host>>,
 }
 
+/// Keeps the servers from counting as idle.
+pub(crate) struct Activity<'a>(&'a QueueCounters);
+
+impl Drop for Activity<'_> {
+    fn drop(&mut self) {
+        self.0.ended.fetch_add(1, SeqCst);
+    }
+}
+
 impl Service {
-    pub(crate) fn new(node: Node, name: String, settings: Settings, tables: Tables) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        name: String,
+        settings: Settings,
+        tables: Tables,
+        keys: KeyIdentity,
+        codecs: Codecs,
+    ) -> Arc<Self> {
         let random = RandomState::new();
-        let session =
-            format!("{:016x}{:08x}", random.hash_one(node.name()), random.hash_one(node.now()) >> 32);
-        let groups = [format!("servers:{name}"), format!("unready servers:{name}")];
-        let (last_number, in_flight, stored_deadline_ms, host) = Default::default();
-        Self {
+        Arc::new_cyclic(|this: &Weak<Self>| Self {
+            session: format!(
+                "{:016x}{:08x}",
+                random.hash_one(node.name()),
+                random.hash_one(node.now()) >> 32
+            ),
+            groups: [format!("servers:{name}"), format!("unready servers:{name}")],
+            counters: node.catalog().diagnostics.queues.register(&name, this.clone()),
             node,
             name,
-            groups,
             settings,
             tables,
-            session,
-            last_number,
-            in_flight,
-            stored_deadline_ms,
-            host,
-        }
+            archive: Archive::default(),
+            keys,
+            codecs,
+            last_number: AtomicU64::default(),
+            in_flight: InFlight::default(),
+            stored_deadline_ms: AtomicU64::default(),
+            host: Mutex::default(),
+        })
     }
 
     /// Returns a number above `floor` and above all earlier results.
@@ -99,14 +91,52 @@ impl Service {
         format!("{}-{}", self.session, self.next_number(0))
     }
 
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.ms_after(Duration::ZERO)
+    /// A number that fits an integer term.
+    pub(crate) fn random_number(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(self.new_id().as_bytes()) >> 1
     }
 
-    /// The node's time after `delay`, in milliseconds since the epoch.
-    pub(crate) fn ms_after(&self, delay: Duration) -> u64 {
-        let time =
-            self.node.now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().saturating_add(delay);
-        i64::try_from(time.as_millis()).unwrap_or(i64::MAX).cast_unsigned()
+    /// An ID that follows from the name of the servers, a key and these parts.
+    pub(crate) fn id_within<'t>(&self, key: &Term, parts: impl IntoIterator<Item = &'t Term>) -> String {
+        let key = self.keys.bytes(key).map_or_else(|| key.clone(), Term::from);
+        ids::derive([&self.name.as_str().into(), &key, &ids::derive(parts).as_str().into()])
     }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        to_ms(self.node.now())
+    }
+
+    /// The node's time after `delay`.
+    pub(crate) fn ms_after(&self, delay: Duration) -> u64 {
+        millis(Duration::from_millis(self.now_ms()).saturating_add(delay))
+    }
+
+    pub(crate) fn activity(&self) -> Activity<'_> {
+        self.counters.started.fetch_add(1, SeqCst);
+        Activity(&self.counters)
+    }
+
+    /// Waits until no other work that may end the process runs on this node.
+    pub(crate) async fn run_alone(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.node.catalog().diagnostics.queues.alone.lock().await
+    }
+
+    pub(crate) fn count_success(&self, kind: WorkKind, since_ms: Option<u64>) {
+        let latency_ms = since_ms.map_or(0, |since_ms| self.now_ms().saturating_sub(since_ms));
+        self.counters.record_success(kind, Duration::from_millis(latency_ms));
+    }
+}
+
+/// At most the largest integer term.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).cast_unsigned()
+}
+
+/// Milliseconds since the epoch.
+pub(crate) fn to_ms(time: SystemTime) -> u64 {
+    millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
+}
+
+pub(crate) fn from_ms(ms: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
 }

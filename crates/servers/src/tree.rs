@@ -4,37 +4,35 @@
 //! NAME.servers        supervisor
 //! ├─ NAME.processes   dynamic supervisor of the keys' processes and the running effects
 //! ├─ alarms
+//! ├─ archive          moves old replies to disk
 //! ├─ messages, timers, effects: the schedulers
 //! └─ dispatcher       receives other nodes' calls, and starts the keys' processes
 //! ```
 //!
 //! The dispatcher represents the node in one of the servers' process groups. It stops first, so other nodes take over at once.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon::Table;
 use mnemon::otp::{
     self, CallOutcome, ChildSpec, DynamicSpec, DynamicSupervisor, ExitReason, GenServer, Info, Init, Message,
-    Next, ReplyTo, Restart, SpawnOptions, Strategy, Supervisor, SupervisorSpec,
+    Next, ReplyTo, Restart, Shutdown, SpawnOptions, Strategy, Supervisor, SupervisorSpec,
 };
-use mnemon::{Alarm, RaisedAlarm, Table};
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::behaviour::Behaviour;
+use crate::entry::{Entry, EntryId};
 use crate::host::{Activation, Call, Host, Responder};
-use crate::inbox::Entry;
+use crate::scheduler::Lane;
 use crate::service::Service;
-use crate::wire::{Request, Response};
-use crate::{Error, effects, process, scheduler};
+use crate::wire::{Origin, Request, Response};
+use crate::{Error, alarms, archive, effects, process, routing, scheduler};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
-const ALARM_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the alarm for a stuck message lasts. While the message waits, it is tried more often than that.
-const STUCK_ALARM_TIME: Duration = Duration::from_secs(10);
 
 fn root_name(service: &Service) -> String {
     format!("{}.servers", service.name)
@@ -46,20 +44,20 @@ fn processes_name(service: &Service) -> String {
 
 pub(crate) async fn start(service: &Arc<Service>, behaviour: Box<dyn Behaviour>) -> Result<(), Error> {
     let host = Arc::new(Host::new(service.clone(), behaviour));
-    let scheduler = |id, table: &Table<Entry>, due_ms: RangeInclusive<u64>| {
-        let (host, table) = (host.clone(), table.clone());
-        ChildSpec::process(id, "servers::Scheduler", move |_| {
-            scheduler::run(host.clone(), table.clone(), due_ms.clone())
-        })
+    let scheduler = |id, table: &Table<Entry>, due_ms, permits: &Arc<Semaphore>| {
+        let (host, lane) = (host.clone(), Lane { table: table.clone(), due_ms, permits: permits.clone() });
+        ChildSpec::process(id, "servers::Scheduler", move |_| scheduler::run(host.clone(), lane.clone()))
     };
-    let for_alarms = host.clone();
+    let (for_alarms, for_archive) = (host.clone(), host.clone());
+    let effect_permits = Arc::new(Semaphore::new(service.settings.effect_concurrency));
     let children = [
         ChildSpec::dynamic("processes", DynamicSpec::new().name(processes_name(service))),
-        ChildSpec::process("alarms", "servers::Alarms", move |_| keep_alarms(for_alarms.clone())),
+        ChildSpec::process("alarms", "servers::Alarms", move |_| alarms::run(for_alarms.clone())),
+        ChildSpec::process("archive", "servers::Archive", move |_| archive::run(for_archive.clone())),
         // Separate, so that a backlog of timers does not delay new messages.
-        scheduler("messages", &service.tables.inbox, 0..=0),
-        scheduler("timers", &service.tables.inbox, 1..=u64::MAX),
-        scheduler("effects", &service.tables.outbox, 0..=u64::MAX),
+        scheduler("messages", &service.tables.inbox, 0..=0, &host.permits[0]),
+        scheduler("timers", &service.tables.inbox, 1..=u64::MAX, &host.permits[1]),
+        scheduler("effects", &service.tables.outbox, 0..=u64::MAX, &effect_permits),
         ChildSpec::server::<Dispatcher>("dispatcher", host.clone()),
     ];
     let root = SupervisorSpec::new(Strategy::OneForOne).name(root_name(service));
@@ -99,20 +97,46 @@ async fn start_process<F>(
             |body| me.spawn_with(SpawnOptions::new().module(module).link(), body).map(|spawned| spawned.pid);
         std::future::ready(body.lock().take().map_or(Err(otp::Error::NoProcess), spawn))
     });
+    let shutdown = Shutdown::Timeout(effects::SHUTDOWN_GRACE + effects::RECORDING_TIME);
     if let Ok(supervisor) = DynamicSupervisor::named(service.node.system(), &processes_name(service))
-        && let Err(error) = supervisor.start_child(child.restart(Restart::Temporary)).await
+        && let Err(error) = supervisor.start_child(child.restart(Restart::Temporary).shutdown(shutdown)).await
     {
         tracing::debug!(servers = service.name, %error, "cannot start a process");
     }
 }
 
+/// Completes when a process is asked to exit, which it then has to do by itself.
+fn shutdown(mut context: otp::Context) -> impl Future<Output = ()> {
+    context.trap_exit(true);
+    async move {
+        let parent = context.parent();
+        context
+            .receive_where(|message| matches!(message, Message::Exit { from, .. } if Some(*from) == parent))
+            .await;
+    }
+}
+
+/// An entry of [`Host::effects`], which is removed on drop.
+struct RunningEffect {
+    host: Arc<Host>,
+    id: EntryId,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for RunningEffect {
+    fn drop(&mut self) {
+        self.host.effects.lock().remove(&self.id);
+    }
+}
+
 pub(crate) async fn start_effect(host: &Arc<Host>, entry: Entry, permit: OwnedSemaphorePermit) {
-    let own = host.clone();
-    let body = |context: otp::Context| async move {
-        // A shutdown lets the effect finish, so that it is not repeated.
-        context.trap_exit(true);
-        let reason = Box::pin(effects::run(&own, entry)).await;
-        drop(permit);
+    if !host.effects.lock().insert(entry.id.clone()) {
+        return;
+    }
+    let running = RunningEffect { host: host.clone(), id: entry.id.clone(), _permit: permit };
+    let body = |context| async move {
+        let reason = Box::pin(effects::run(&running.host, entry, shutdown(context))).await;
+        drop(running);
         reason
     };
     start_process(&host.service, "servers::Effect", body).await;
@@ -148,8 +172,10 @@ impl GenServer for Dispatcher {
 
     async fn init(host: Arc<Host>, context: &mut otp::Context) -> Init<Self> {
         *host.dispatcher.lock() = Some(context.pid());
+        let session = routing::session_group(&host.service, &host.service.session);
+        let joined = host.service.node.cluster().join::<Self>(&session, context.pid());
         let mut dispatcher = Self { host, group: None };
-        match dispatcher.follow_readiness(context) {
+        match joined.and_then(|()| dispatcher.follow_readiness(context)) {
             Ok(()) => Init::Ready(dispatcher),
             Err(error) => Init::Stop(error.into()),
         }
@@ -161,6 +187,11 @@ impl GenServer for Dispatcher {
         from: &ReplyTo<Response>,
         _: &mut otp::Context,
     ) -> CallOutcome<Self> {
+        if let Origin::Inquiry = request.origin {
+            let respond =
+                if self.host.is_working_on(&request.key) { Response::Blocked } else { Response::Refused };
+            return CallOutcome::reply(respond(String::new()));
+        }
         self.host.enqueue_call(Call { request, responder: Some(Responder::Remote(from.clone())) });
         CallOutcome::no_reply()
     }
@@ -169,7 +200,8 @@ impl GenServer for Dispatcher {
         match info {
             Info::Message(Message::User(payload)) => {
                 if let Ok(activation) = payload.downcast::<Activation>() {
-                    start_process(&self.host.service, "servers::Server", |_| process::run(activation)).await;
+                    let body = |context| process::run(activation, shutdown(context));
+                    start_process(&self.host.service, "servers::Server", body).await;
                 }
             }
             Info::Message(Message::Timer { .. }) => {
@@ -180,34 +212,5 @@ impl GenServer for Dispatcher {
             _ => {}
         }
         Next::Wait
-    }
-}
-
-async fn keep_alarms(host: Arc<Host>) {
-    let (service, name) = (&host.service, &host.service.name);
-    let (mut ticks, mut _raised) = (tokio::time::interval(ALARM_INTERVAL), Vec::<RaisedAlarm>::new());
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let dead_letters =
-            Some(service.tables.dead_letters.size()).filter(|count| *count > 0).map(|count| Alarm {
-                name: "dead_letters".to_owned(),
-                text: format!("messages or effects of the servers {name} have failed too often: {count}"),
-                cure: format!(
-                    "Find the causes in table {name}_dead_letters. Then retry or delete each letter."
-                ),
-                subject: name.clone(),
-                is_critical: false,
-            });
-        let stuck = host.stuck.lock().clone().filter(|(at, _)| at.elapsed() < STUCK_ALARM_TIME);
-        let stuck = stuck.map(|(_, cause)| Alarm {
-            name: "stuck_messages".to_owned(),
-            text: format!("messages or effects of the servers {name} are waiting: {cause}"),
-            cure: format!("Finish the rollout, or repair the table. Otherwise delete the row from {name}_inbox or {name}_outbox."),
-            subject: name.clone(),
-            is_critical: false,
-        });
-        _raised =
-            dead_letters.into_iter().chain(stuck).map(|alarm| service.node.raise_alarm(alarm)).collect();
     }
 }

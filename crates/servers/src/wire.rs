@@ -21,6 +21,8 @@ pub(crate) enum Origin {
     Keyed(String),
     /// `oldest` is the lowest number among the session's unfinished calls to this key.
     Session { name: String, number: u64, oldest: u64 },
+    /// Not a call: asks whether the node is working on the key, to which it responds `Blocked`.
+    Inquiry,
 }
 
 /// The result of one try. Only `Reply` and `Unknown` may have had an effect.
@@ -30,7 +32,8 @@ pub(crate) enum Response {
     Failed(String),
     Panicked(String),
     MailboxFull,
-    /// An earlier message is waiting for its next attempt, so no node can handle the call yet.
+    KeyReused,
+    /// The call or an earlier message has to wait, so no node can handle the call yet.
     Blocked(String),
     /// Another node may be able to handle the call.
     Refused(String),

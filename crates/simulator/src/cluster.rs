@@ -50,6 +50,8 @@ pub(crate) struct Cluster {
     pub(crate) coordinator: Cell<usize>,
     /// The highest format level of the version that is installed on the machines. Nodes get it when they start.
     pub(crate) installed_level: Cell<FormatLevel>,
+    /// Whether the new release of the embedding program is installed.
+    pub(crate) has_new_program: Cell<bool>,
     /// When the operator last let a waiting node replace its predecessor.
     pub(crate) confirmed_ms: Cell<u64>,
     /// How many disks were erased, unmounted or damaged.
@@ -163,6 +165,7 @@ impl Cluster {
             if scenario.settings.start_on_old_version { FormatLevel::OLDEST } else { FormatLevel::NEWEST };
         Self {
             installed_level: Cell::new(level),
+            has_new_program: Cell::new(false),
             scenario,
             network,
             nodes,
@@ -284,6 +287,7 @@ impl Cluster {
             settings,
             create,
             has_shop: self.scenario.workloads.contains(&Workload::Servers),
+            has_new_program: self.has_new_program.get(),
             level: self.installed_level.get(),
         });
     }

@@ -47,6 +47,8 @@ impl Scenario {
             start_on_old_version: false,
             group_slots: None,
             skips_deduplication: false,
+            separates_stock: false,
+            billing: None,
             has_workers: false,
             shares_databases: false,
             think_ms: 1,

@@ -5,6 +5,7 @@ pub(crate) mod alarms;
 pub(crate) mod availability;
 pub(crate) mod backups;
 pub(crate) mod balances;
+pub(crate) mod billing;
 pub(crate) mod catch_up;
 pub(crate) mod connection_order;
 pub(crate) mod continuity;

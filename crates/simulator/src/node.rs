@@ -35,6 +35,8 @@ pub(crate) struct Launch {
     pub(crate) create: Vec<TableSpec>,
     /// Whether the program runs durable servers.
     pub(crate) has_shop: bool,
+    /// Whether it runs their new release.
+    pub(crate) has_new_program: bool,
 }
 
 /// Why a node's process ended.
@@ -60,6 +62,7 @@ pub(crate) async fn main(
     terminated: oneshot::Receiver<()>,
 ) -> Exit {
     let (create, has_shop, settings) = (launch.create.clone(), launch.has_shop, launch.settings);
+    let has_new_program = launch.has_new_program;
     let node = match start(launch, clocks).await {
         Ok(node) => node,
         Err(cause) => return Exit::NotStarted(cause.to_string()),
@@ -72,7 +75,8 @@ pub(crate) async fn main(
     if has_shop {
         tokio::spawn(shop::program::start(
             (&node).into(),
-            !settings.skips_deduplication,
+            settings,
+            has_new_program,
             Arc::downgrade(&program),
         ));
     }

@@ -76,6 +76,12 @@ pub struct Settings {
     /// Whether durable servers keep no replies, which their checks must notice.
     #[serde(default)]
     pub skips_deduplication: bool,
+    /// Whether their stock is in another group, so that their commits have two phases.
+    #[serde(default)]
+    pub separates_stock: bool,
+    /// Set if they include accounts. A rolling restart installs the accounts' new release.
+    #[serde(default)]
+    pub billing: Option<Billing>,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
     /// How long the clients hardly pause after something has happened. Most races need a call in flight.
@@ -88,6 +94,15 @@ pub struct Settings {
     /// The size of the rows that clients insert later. Checkpoints are rare unless the log grows as large as the table.
     #[serde(default)]
     pub insert_bytes: usize,
+}
+
+/// What happens to the accounts of durable servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Billing {
+    /// The number of messages that end the process.
+    pub fatal: u32,
+    /// When the operator takes a backup, which is restored soon after.
+    pub restore_after_ms: Option<u64>,
 }
 
 /// A table, or a numbered database if its name is `dbN`.

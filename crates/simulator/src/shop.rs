@@ -1,8 +1,10 @@
 //! The workload of durable servers: carts that reserve stock, release it by timers, and report to a ledger.
 //!
 //! Each node's process runs the program in `program.rs`. Its clients are here, and its checks are in
-//! `invariants/servers.rs`.
+//! `invariants/servers.rs`. Most scenarios add accounts (`accounts.rs`, `billing.rs`).
 
+pub(crate) mod accounts;
+pub(crate) mod billing;
 pub(crate) mod program;
 
 use std::cell::{Cell, RefCell};
@@ -15,7 +17,7 @@ use tokio::task::{JoinSet, spawn_local};
 
 use crate::cluster::Cluster;
 use crate::invariants::availability::{self, WITHIN_MS};
-use crate::invariants::servers;
+use crate::invariants::{self, servers};
 use crate::operations::membership;
 use crate::schedule;
 use crate::timeline::{self, note};
@@ -74,7 +76,11 @@ pub(crate) async fn run(cluster: &Rc<Cluster>) {
         ));
     }
     spawn_local(membership::confirm_replacements(cluster.clone()));
-    schedule::run(cluster).await;
+    let billing = cluster.scenario.settings.billing.map(|_| {
+        spawn_local(billing::kill_on_fatal_work(cluster.clone()));
+        spawn_local(billing::run_customer(cluster.clone(), is_over.clone()))
+    });
+    let ((), lost_ms) = tokio::join!(schedule::run(cluster), billing::restore(cluster.clone()));
 
     note("run", "all operations and faults have ended");
     availability::check_ready(cluster, timeline::now().ms + WITHIN_MS).await;
@@ -82,6 +88,9 @@ pub(crate) async fn run(cluster: &Rc<Cluster>) {
     is_over.set(true);
     clients.join_all().await;
     note("run", "the clients have stopped");
+    if let Some(customer) = billing {
+        invariants::billing::check(cluster, &customer.await.expect("it does not panic"), lost_ms).await;
+    }
     servers::check(cluster, &requests.take()).await;
 }
 

@@ -8,6 +8,7 @@ mod audit;
 mod frequent;
 mod keys;
 mod latency;
+mod queues;
 mod sampling;
 mod slow;
 mod trace;
@@ -26,6 +27,7 @@ use frequent::Frequent;
 pub use keys::{BigKeys, KeyReport, key_text};
 pub use latency::{LATENCY_BOUNDS_US, TableLatencies, TableLatency};
 pub use mnemon_platform::waits::{WaitMeter, WaitTimes};
+pub use queues::{Backlog, Pending, QueueCounters, Queues, Work, WorkKind, WorkQueue};
 pub use sampling::sample;
 pub use slow::{SlowCall, SlowLog, SlowShape};
 pub use trace::{TraceEvent, TraceFilter, Tracer};
@@ -54,6 +56,8 @@ pub struct Diagnostics {
     limits: Limits,
     /// The alarms of the embedding program.
     pub alarms: Alarms,
+    /// Its durable servers.
+    pub queues: Queues,
     /// The changes for the audit log.
     pub audit: AuditQueue,
     /// The slow operations and queries.

@@ -25,7 +25,7 @@ use crate::statistics::{median, ratios};
 use queues::Library;
 
 const BENCH: &str = "programs";
-const CONSUMERS: [usize; 2] = [12, 48];
+pub(crate) const CONSUMERS: [usize; 2] = [12, 48];
 
 /// Where `db0` is stored. Valkey has two asynchronous replicas if it is on three nodes.
 #[derive(Clone, Copy)]
@@ -185,6 +185,25 @@ impl System {
         into.p99_ms.push(histogram.value_at_quantile(0.99) as f64 / 1e3);
         into.cpu_us_per_job.push((self.cpu_us()? - before) as f64 / jobs);
         Ok(())
+    }
+}
+
+/// BullMQ on Valkey, with two replicas and `appendfsync always`.
+pub(crate) struct SyncedBullMq(System);
+
+impl SyncedBullMq {
+    /// The inner error says why it is absent.
+    pub(crate) fn start(valkey: &Presence<Redis>) -> Result<Result<Self, String>, Error> {
+        Ok(match (valkey, Library::BullMq.absence()) {
+            (Presence::Absent(reason), _) => Err(reason.clone()),
+            (_, Some(reason)) => Err(reason),
+            (Presence::Present(peer), None) => Ok(Self(System::peer(&peer.launch, PLACEMENTS[2])?)),
+        })
+    }
+
+    pub(crate) fn jobs_per_second(&self, consumers: usize, phase: Duration) -> Result<f64, Error> {
+        let program = Program::Queue(Library::BullMq, "jobs");
+        Ok(program.run(self.0.prepare(program, consumers, phase)?)?.len() as f64 / phase.as_secs_f64())
     }
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::NODES;
+use super::jobs::Jobs;
 
 /// Longer than the servers' idle timeout.
 const IDLE_TIME: Duration = Duration::from_secs(8);
@@ -25,6 +26,11 @@ pub(super) enum Order {
     },
     /// Returns the increments per second.
     Rate(Load),
+    /// Returns the empty jobs per second.
+    Jobs {
+        tasks: u64,
+        time: Duration,
+    },
     /// Returns seconds.
     LongestCall {
         keys: u64,
@@ -83,6 +89,7 @@ struct Program {
     node: Node,
     servers: Servers<Counter>,
     plain: Table<Counter>,
+    jobs: Jobs,
 }
 
 /// Runs until standard input ends.
@@ -112,17 +119,21 @@ impl Program {
         let node =
             builder.join(ports.iter().map(|port| format!("127.0.0.1:{port}"))).expect(NODES).start().await?;
         let plain = node.define("plain").copies(Placement::All).disc(Durability::Commit).await?;
+        let jobs = Jobs::start(&node).await?;
         let servers = Servers::start(&node, "counters", ()).await?;
-        while node.cluster().groups().len() < NODES {
+        while node.cluster().groups().iter().filter(|of| of.group == "servers:counters").count() < NODES {
             sleep(Duration::from_millis(10)).await;
         }
-        Ok(Self { index: index as u64, node, servers, plain })
+        Ok(Self { index: index as u64, node, servers, plain, jobs })
     }
 
     async fn run(&self, order: Order) -> Result<f64, BoxError> {
         Ok(match order {
             Order::Start { .. } => 0.0,
             Order::Rate(load) => self.load(load).await?.0 as f64 / load.time.as_secs_f64(),
+            Order::Jobs { tasks, time } => {
+                self.jobs.run(self.index, tasks, time).await? as f64 / time.as_secs_f64()
+            }
             Order::LongestCall { keys, tasks } => self
                 .load(Load { uses_servers: true, keys, tasks, time: FAILOVER_TIME })
                 .await?

@@ -61,11 +61,13 @@ fn failed(check: Check) -> Option<Alarm> {
     Some(Alarm { name: check.name.to_owned(), text: check.failure?, severity, ..Alarm::default() })
 }
 
-/// How long a condition must persist before its alarm is raised. `None` means that the alarm is never raised,
-/// because the condition is part of a graceful shutdown.
+/// How long a condition must persist before its alarm is raised. `None` means that the alarm is never raised.
 pub(super) fn hold_ms(name: &str) -> Option<u64> {
     match name {
+        // This is part of a graceful shutdown.
         "stopping" => None,
+        // The alarm `locked_out` reports each table.
+        "locked-out" => None,
         // These conditions occur briefly while nodes start, or join a cluster one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
         // Nodes reload their users one after another.

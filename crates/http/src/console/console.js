@@ -16,9 +16,10 @@ import { audit } from "./audit.js";
 import { help } from "./help.js";
 import { nodes } from "./nodes.js";
 import { performance } from "./performance.js";
+import { servers } from "./servers.js";
 import { trace } from "./trace.js";
 
-const pages = { "": overview, alarms, tables, metrics, clients, processes, backups, commands, logs, audit, restart, recovery, help, nodes, performance, trace };
+const pages = { "": overview, alarms, tables, metrics, clients, processes, backups, commands, logs, audit, restart, recovery, help, nodes, performance, servers, trace };
 const EVERY_MS = 2000;
 
 const main = document.getElementById("main");

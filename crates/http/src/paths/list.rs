@@ -6,9 +6,10 @@ use super::{Entry, act, open, show};
 use crate::Role::{Admin, Operator, Viewer};
 use crate::api::{self, LetGo};
 use crate::health::Probe;
+use crate::servers::Action;
 use crate::{
     alarms, audit, backup_files, backups, changes, cluster, cluster_tables, console, crashes, fetch, history,
-    live, logs, moves, openapi, performance, processes, records, rolling_restart, route, trace,
+    live, logs, moves, openapi, performance, processes, records, rolling_restart, route, servers, trace,
 };
 
 type Parameter = (&'static str, &'static str);
@@ -25,6 +26,7 @@ pub(crate) fn entries() -> Vec<Entry> {
         node_routes(),
         console_routes(),
         table_routes(),
+        server_routes(),
         backup_routes(),
         cluster_routes(),
         alarm_routes(),
@@ -131,7 +133,7 @@ fn table_routes() -> Vec<Entry> {
             .with_summary("One page of the records that match a condition.")
             .query(&[
                 ("condition", "A condition as in `T.MATCH`. Default: all records."),
-                ("sort", "An attribute. Sorting reads the whole table."),
+                ("sort", "An attribute. Without an index on it, sorting reads the whole table."),
                 ("descending", "Reverses the order."),
                 ("offset", "The number of records to skip."),
                 ("limit", "Maximum number of records: 50 by default. With `offset`, at most 10,000."),
@@ -166,6 +168,26 @@ fn table_routes() -> Vec<Entry> {
         show("/api/v1/cluster/tables/{name}", Viewer, cluster_tables::one)
             .with_summary("A table on any node: its schema, sizes, leaders and replicas.")
             .answers::<api::ClusterTable>(),
+    ]
+}
+
+fn server_routes() -> Vec<Entry> {
+    let change = |action| move |state, caller, name, body| servers::change(action, state, caller, name, body);
+    vec![
+        show("/api/v1/servers", Viewer, servers::list)
+            .with_summary("The durable servers that the node's program has opened, and their backlogs.")
+            .answers::<api::ServerTypes>(),
+        show("/api/v1/servers/{name}", Viewer, servers::work)
+            .with_summary("The waiting work and dead letters of a type of server.")
+            .answers::<api::ServerWork>(),
+        act("/api/v1/servers/{name}/retry", Operator, "retry work of", change(Action::Retry))
+            .with_summary("Makes waiting work or a dead letter due now. The response is false if it is gone or running.")
+            .request_body::<api::ChosenWork>()
+            .answers::<bool>(),
+        act("/api/v1/servers/{name}/discard", Admin, "discard work of", change(Action::Discard))
+            .with_summary("Deletes waiting work or a dead letter. The response is false if it is gone.")
+            .request_body::<api::ChosenWork>()
+            .answers::<bool>(),
     ]
 }
 

@@ -5,11 +5,13 @@
 
 mod detection;
 mod merging;
+mod paths;
 
 use mnemon_term::fields::attributes_at_risk;
 use mnemon_term::{Error, Record, RecordRef, Result, Term, TermRef};
 
 use self::detection::Detector;
+pub(super) use self::paths::unknown_paths;
 use super::{Layout, Recode};
 
 /// The reason why the unknown fields of an attribute cannot be kept.

@@ -12,7 +12,7 @@ const AMBIGUOUS_HEADS_MAX: usize = 8;
 /// The name with which a tuple starts, and its length.
 type Head<'t> = (&'t str, usize);
 
-fn head(tuple: SeqRef<'_>) -> Option<Head<'_>> {
+pub(super) fn head(tuple: SeqRef<'_>) -> Option<Head<'_>> {
     let first =
         tuple.get(0).filter(|first| !first.is_nil() && !first.is_integer() && first.as_bool().is_none())?;
     Some((first.as_atom()?, tuple.len()))

@@ -29,7 +29,8 @@ impl Node {
     ///
     /// # Errors
     /// [`NotReady`] while the node loads its tables, joins its cluster or stops, while its disk is full or its cluster
-    /// has had no leader for 5 seconds, and after it has failed or left, or the runtime that started it has ended.
+    /// has had no leader for 5 seconds, while a migration has locked the program out of a table, and after the node has
+    /// failed or left, or the runtime that started it has ended.
     pub fn ready(&self) -> Result<(), NotReady> {
         let lifecycle =
             self.0.lifecycle.upgrade().ok_or_else(|| NotReady("the node has stopped".to_owned()))?;

@@ -14,7 +14,7 @@ use mnemon_table::schema::{
     parse_attributes,
 };
 use mnemon_table::{Catalog, TableError as Error};
-use mnemon_term::{Notes, to_record_with_notes};
+use mnemon_term::{Collation, Notes, to_record_with_notes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -78,6 +78,8 @@ pub struct TableBuilder<T> {
     /// The indexes that the record type declares.
     declared_indexes: &'static [DeclaredIndex],
     declared_fields: &'static [DeclaredField],
+    /// Replaces the collation of the key's type.
+    key_collation: Option<Collation>,
     /// Whether settings that the node cannot provide are ignored.
     is_for_development: bool,
     records: PhantomData<fn(T) -> T>,
@@ -94,6 +96,7 @@ impl<T> TableBuilder<T> {
             options: OpenOptions::default(),
             declared_indexes: &[],
             declared_fields: &[],
+            key_collation: None,
             is_for_development,
             records: PhantomData,
         }
@@ -109,6 +112,10 @@ impl<T> TableBuilder<T> {
         declared_fields: &'static [DeclaredField],
     ) -> Self {
         Self { declared_indexes, declared_fields, ..self }
+    }
+
+    pub(crate) fn key_collation(self, collation: Collation) -> Self {
+        Self { key_collation: Some(collation), ..self }
     }
 
     fn with(mut self, change: impl FnOnce(SchemaBuilder) -> SchemaBuilder) -> Self {
@@ -414,9 +421,13 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
     /// # Errors
     /// [`Error::TableExists`], and the errors of [`schema`](TableBuilder::schema).
     fn into_future(self) -> Self::IntoFuture {
-        let (schema, Self { catalog, opens, options, declared_fields, .. }) = (self.definition(), self);
+        let (schema, Self { catalog, opens, options, declared_fields, key_collation, .. }) =
+            (self.definition(), self);
         Box::pin(async move {
-            let fields = fields_of::<T>(declared_fields);
+            let mut fields = fields_of::<T>(declared_fields);
+            if let (Some(collation), Some([key, ..])) = (key_collation, Arc::get_mut(&mut fields)) {
+                key.typing.comparison = collation.into();
+            }
             let schema = collated::<T>(&schema?, &fields)?;
             let name = schema.name().to_owned();
             let mut wait = TableWait::new(&name);

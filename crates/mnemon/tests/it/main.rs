@@ -13,6 +13,7 @@ mod derived;
 mod fetching;
 mod finding;
 mod global;
+mod hot_rows;
 mod imports;
 mod indexes;
 mod interruptions;

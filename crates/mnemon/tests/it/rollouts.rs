@@ -8,6 +8,8 @@ use mnemon::query::{Access, Query};
 use mnemon::{Error, KeyRange, Kind, OnDifference, Record, Setting};
 use serde::{Deserialize, Serialize};
 
+use crate::replica_storage::eventually;
+
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum OldState {
     Open,
@@ -88,9 +90,9 @@ async fn a_migration_locks_the_old_release_out_of_every_search() {
     ] {
         assert!(matches!(error, Some(Error::BadSchema(_))), "{error:?}");
     }
-    assert_eq!(node.catalog().type_faults().locked_out_tables(), ["orders"]);
+    assert_eq!(node.catalog().locked_out_tables(), ["orders"]);
     drop((orders, total));
-    assert!(node.catalog().type_faults().locked_out_tables().is_empty());
+    assert!(node.catalog().locked_out_tables().is_empty());
 }
 
 #[tokio::test]
@@ -112,4 +114,25 @@ async fn a_ttl_or_unique_index_that_is_no_longer_declared_is_removed_only_on_req
         (orders.ttl(&1).await, orders.differences(), orders.schema().indexes()),
         (Ok(None), &[][..], &[1][..])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_out_replica_is_not_ready_until_a_reverse_migration_brings_its_release_back() {
+    let cluster = mnemon::testing::TestCluster::start(2).await.unwrap();
+    let to_cents = |order: Old| Order { total: 100 * order.total, ..order };
+    let euros = cluster[0].define::<Old>("orders").await.unwrap();
+    euros.write(&old(1)).await.unwrap();
+    let cents = cluster[1].define::<Old>("orders").migration("cents", to_cents).await.unwrap();
+    cents.write(&Order { total: 700, ..old(2) }).await.unwrap();
+    let is_locked_out =
+        |node: usize| cluster[node].ready().is_err_and(|cause| cause.to_string().contains("orders"));
+    eventually(async || is_locked_out(0).then_some(())).await;
+    assert!(!is_locked_out(1));
+
+    let to_euros = |order: Old| Order { total: order.total / 100, ..order };
+    let again =
+        cluster[0].define::<Old>("orders").migration("cents", to_cents).migration("euros again", to_euros);
+    assert_eq!(again.await.unwrap().find().order_by(Old::ID).all().await.unwrap(), [1, 2].map(old));
+    eventually(async || (!is_locked_out(0) && is_locked_out(1)).then_some(())).await;
+    cluster.shutdown().await;
 }

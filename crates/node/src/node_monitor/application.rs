@@ -13,7 +13,7 @@ pub(super) fn alarms(system: &System, catalog: &Catalog) -> impl Iterator<Item =
         cure: "Fix the cause and restart the program. If the child depends on another service, give it a backoff.".to_owned(),
         ..Alarm::default()
     });
-    let locked_out = catalog.type_faults().locked_out_tables().into_iter().map(|table| Alarm {
+    let locked_out = catalog.locked_out_tables().into_iter().map(|table| Alarm {
         name: "locked_out".to_owned(),
         text: format!("the program on this node cannot use table {table}, which was migrated or restored after it was opened"),
         subject: table,

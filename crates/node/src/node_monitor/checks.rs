@@ -36,6 +36,7 @@ impl NodeMonitor {
         if let Some(cluster) = &self.cluster {
             checks.push(check("cluster", cluster.failure(), Weight::Ready));
         }
+        checks.extend(self.catalog.lockout().map(|cause| check("locked-out", Some(cause), Weight::Ready)));
         checks.push(check("clock", self.clock_difference(), Weight::Notice));
         checks.push(check("stopping", self.stopping(), Weight::Ready));
         checks

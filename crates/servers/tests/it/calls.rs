@@ -4,11 +4,12 @@ use std::pin::pin;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use futures_util::{FutureExt as _, join};
 use mnemon::term::from_term;
 use mnemon::{Kind, Node};
 use mnemon_servers::{Error, Servers};
+use tokio::join;
 
 use crate::journal::Step::{Append, Book, Call, Delete, Rename, Send, Wait};
 use crate::journal::{Journal, Program, name};
@@ -46,10 +47,11 @@ async fn waiting_calls_share_a_commit_and_other_keys_do_not_wait() {
 async fn a_call_with_an_idempotency_key_returns_the_first_reply_until_the_retention_ends() {
     let (program, clock) = Program::alone(|builder| builder.retention(Duration::from_hours(1))).await;
     let once = |key, number| program.journals.call_once(key, "request", vec![Append(number)]);
-    assert_eq!(join!(once("a", 1), once("a", 2), once("b", 3)), (Ok(vec![1]), Ok(vec![1]), Ok(vec![3])));
+    assert_eq!(join!(once("a", 1), once("a", 1), once("b", 3)), (Ok(vec![1]), Ok(vec![1]), Ok(vec![3])));
     program.call("a", [Delete]).await.unwrap();
     clock.advance(3_599_000);
-    assert_eq!(once("a", 4).await, Ok(vec![1]));
+    assert_eq!(once("a", 1).await, Ok(vec![1]));
+    assert_eq!(once("a", 4).await, Err(Error::KeyReused { servers: name("journals") }));
     clock.advance(1_000);
     assert_eq!(once("a", 5).await, Ok(vec![5]));
 }
@@ -117,8 +119,6 @@ async fn a_full_mailbox_is_an_error() {
     program.send("a", [Wait]).await;
     until("it runs", async || program.world.waiting.load(SeqCst) == 1).await;
     program.send("a", [Append(1)]).await;
-    let two = program.call("b", [Send(name("a"), vec![Append(8)]), Send(name("a"), vec![Append(9)])]).await;
-    assert!(matches!(&two, Err(Error::Failed { cause, .. }) if cause.contains("is full")), "{two:?}");
     program.send("a", [Append(2)]).await;
     let full = Error::MailboxFull { servers: name("journals") };
     assert_eq!(program.journals.send("a", Vec::new()).await, Err(full.clone()));

@@ -55,7 +55,7 @@ async fn a_call_survives_the_kill_of_its_process() {
         until("it runs again", async || program.world.waiting.load(SeqCst) == 2).await;
         program.world.gate.close();
     };
-    assert_eq!(futures_util::join!(program.call("a", [Append(1), Wait]), kill).0, Ok(vec![1]));
+    assert_eq!(tokio::join!(program.call("a", [Append(1), Wait]), kill).0, Ok(vec![1]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,14 +7,21 @@ use std::time::Duration;
 
 use mnemon::otp::{ExitReason, Pid};
 use mnemon::{ManualClock, Node, Record, Table};
-use mnemon_servers::{BoxError, Builder, Context, Error, Server, Servers};
+use mnemon_servers::{BoxError, Builder, Context, Error, Permanent, Schedule, Server, Servers};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::until;
 
 pub(crate) const START_MS: u64 = 1_000_000;
 /// The effect that waits until the world's gate is open.
 pub(crate) const SLOW_EFFECT: u32 = 99;
+/// The effect that acts as [`Step::Fatal`].
+pub(crate) const FATAL_EFFECT: u32 = 98;
+/// The effects whose success and whose permanent failure append their number.
+pub(crate) const REPORTED_EFFECT: u32 = 97;
+pub(crate) const DECLINED_EFFECT: u32 = 96;
 
 #[derive(Debug, Record, Serialize, Deserialize)]
 pub(crate) struct Journal {
@@ -32,6 +39,8 @@ pub(crate) struct Seat {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
     Append(u32),
+    /// Appends the minutes from the start until the message was due.
+    AppendDue,
     Book {
         holder: u32,
         seat: u32,
@@ -39,6 +48,7 @@ pub(crate) enum Step {
     Send(String, Vec<Step>),
     Call(String),
     Timer(String, Duration, Vec<Step>),
+    Repeat(String, Duration, Vec<Step>),
     Cancel(String),
     Emit(u32),
     Delete,
@@ -46,6 +56,8 @@ pub(crate) enum Step {
     /// Fails until the world is repaired.
     Fail,
     Panic,
+    /// Ends all processes of the servers, as if the program had died.
+    Fatal,
     /// Unless the journal has this number, kills the process. It ends when it next waits, which is for the commit.
     KillUnless(u32),
     /// Waits until the world's gate is open.
@@ -60,6 +72,7 @@ pub(crate) struct World {
     pub(crate) is_repaired: AtomicBool,
     pub(crate) gate: Semaphore,
     pub(crate) waiting: AtomicUsize,
+    pub(crate) crashes: AtomicUsize,
     /// Each run of an effect, with its ID.
     pub(crate) effects: Mutex<Vec<(u32, String)>>,
     /// The node and key of each run of a handler.
@@ -68,8 +81,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> Arc<Self> {
-        let (is_repaired, waiting, effects, places) = Default::default();
-        Arc::new(Self { is_repaired, gate: Semaphore::new(0), waiting, effects, places })
+        let (is_repaired, waiting, crashes, effects, places) = Default::default();
+        Arc::new(Self { is_repaired, gate: Semaphore::new(0), waiting, crashes, effects, places })
     }
 
     fn check(&self) -> Result<(), BoxError> {
@@ -101,18 +114,26 @@ impl Server for Journal {
         for step in steps {
             match step {
                 Step::Append(number) => self.numbers.push(number),
+                Step::AppendDue => {
+                    let start = std::time::UNIX_EPOCH + Duration::from_millis(START_MS);
+                    self.numbers.push((context.due().duration_since(start)?.as_secs() / 60) as u32);
+                }
                 Step::Book { holder, seat } => {
                     context.transaction().write(seats, &Seat { holder, seat }).await?
                 }
                 Step::Send(to, steps) => context.send(journals, &to, steps).await?,
                 Step::Call(to) => drop(journals.call(&to, Vec::new()).await?),
                 Step::Timer(name, delay, steps) => context.set_timer(&name, delay, steps).await?,
+                Step::Repeat(name, period, steps) => {
+                    context.schedule(&name, &Schedule::every(period), steps).await?
+                }
                 Step::Cancel(name) => context.cancel_timer(&name).await?,
                 Step::Emit(number) => context.emit(number).await?,
                 Step::Delete => context.delete_state(),
                 Step::Rename(name) => self.name = name,
                 Step::Fail => world.check()?,
                 Step::Panic => panic!("as requested"),
+                Step::Fatal => context.shared().crash().await,
                 Step::KillUnless(number) if self.numbers.contains(&number) => {}
                 Step::KillUnless(_) => context.shared().kill("servers::Server"),
                 Step::Wait => {
@@ -134,12 +155,23 @@ impl Server for Journal {
         Ok(self.numbers.clone())
     }
 
-    async fn perform(number: u32, id: &str, program: &Program) -> Result<(), BoxError> {
+    async fn perform_and_report(
+        number: u32,
+        id: &str,
+        program: &Program,
+    ) -> Result<Option<Vec<Step>>, BoxError> {
         program.world.effects.lock().push((number, id.to_owned()));
-        if number == SLOW_EFFECT {
-            drop(program.world.gate.acquire().await);
+        match number {
+            SLOW_EFFECT => drop(program.world.gate.acquire().await.map(SemaphorePermit::forget)),
+            FATAL_EFFECT => program.crash().await,
+            DECLINED_EFFECT => return Err(Permanent::new("declined").into()),
+            _ => {}
         }
-        program.world.check()
+        program.world.check().map(|()| (number == REPORTED_EFFECT).then(|| vec![Step::Append(number)]))
+    }
+
+    fn report_failure(number: u32, error: &str) -> Option<Vec<Step>> {
+        (error == "declined").then(|| vec![Step::Append(number)])
     }
 }
 
@@ -167,6 +199,23 @@ impl Program {
         program
     }
 
+    /// Starts the servers again, with the default settings and a new session.
+    pub(crate) async fn restart(&self) -> Self {
+        self.journals.stop().await;
+        until("they have ended", async || self.node.system().whereis("journals.processes").is_none()).await;
+        Self::start(&self.node, &self.world, |builder| builder).await
+    }
+
+    async fn crash(&self) {
+        let system = self.node.system();
+        system.exit(system.whereis("journals.servers").expect("they run"), ExitReason::Kill);
+        for module in ["servers::Scheduler", "servers::Server", "servers::Effect"] {
+            self.kill(module);
+        }
+        self.world.crashes.fetch_add(1, SeqCst);
+        std::future::pending().await
+    }
+
     pub(crate) async fn call(&self, key: &str, steps: impl Into<Vec<Step>>) -> Result<Vec<u32>, Error> {
         self.journals.call(key, steps.into()).await
     }
@@ -179,7 +228,7 @@ impl Program {
     pub(crate) async fn until_stored(&self, key: &str, numbers: &[u32]) {
         let is_stored =
             async || matches!(self.journals.table().get(key).await, Ok(Some(of)) if of.numbers == numbers);
-        crate::until(&format!("{key} has {numbers:?}"), is_stored).await;
+        until(&format!("{key} has {numbers:?}"), is_stored).await;
     }
 
     pub(crate) async fn rows(&self, table: &str) -> u64 {

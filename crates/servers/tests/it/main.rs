@@ -2,12 +2,16 @@
 
 mod calls;
 mod clusters;
+mod crashes;
+mod effects;
 mod failures;
 mod journal;
 mod operations;
 mod released;
 mod rollouts;
+mod sending;
 mod timers;
+mod types;
 
 use std::time::Duration;
 

@@ -1,9 +1,16 @@
 //! Two versions of a program.
 
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
 use mnemon::testing::TestCluster;
-use mnemon::{Node, Record};
+use mnemon::{ManualClock, Node, Record};
 use mnemon_servers::{BoxError, Context, Error, Server, Servers};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::until;
 
@@ -107,4 +114,117 @@ async fn new_nodes_handle_what_old_owners_cannot_and_old_ones_keep_new_fields() 
     })
     .await;
     cluster.shutdown().await;
+}
+
+/// A release whose messages and effects are `M`. It counts how often it handles or performs one.
+#[derive(Record, Serialize, Deserialize)]
+struct Release<M, const HAS_RETIRED: bool> {
+    key: u32,
+    #[serde(skip)]
+    messages: PhantomData<M>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Address {
+    city: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Plain {
+    Buy { to: Vec<Address> },
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct LongAddress {
+    city: String,
+    #[serde(default)]
+    floor: u8,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Extended {
+    Buy { to: Vec<LongAddress> },
+}
+
+impl<M: Clone + Serialize + DeserializeOwned + Send + Sync + 'static, const HAS_RETIRED: bool> Server
+    for Release<M, HAS_RETIRED>
+{
+    type Message = (bool, M);
+    type Reply = ();
+    type Effect = M;
+    type Shared = Arc<AtomicU32>;
+
+    const RETIRED_FIELDS: &'static [&'static str] =
+        if HAS_RETIRED { &["Buy.to.floor"] } else { &["loor", "Sell.to.floor"] };
+
+    fn new(key: u32) -> Self {
+        Self { key, messages: PhantomData }
+    }
+
+    async fn handle(
+        &mut self,
+        (stores, message): (bool, M),
+        context: &Context<Self>,
+    ) -> Result<(), BoxError> {
+        if stores {
+            context.emit(message.clone()).await?;
+            return Ok(context.set_timer("t", Duration::from_secs(1), (false, message)).await?);
+        }
+        context.shared().fetch_add(1, SeqCst);
+        Ok(())
+    }
+
+    async fn perform(_: M, _: &str, runs: &Arc<AtomicU32>) -> Result<(), BoxError> {
+        runs.fetch_add(1, SeqCst);
+        Err("it is retried".into())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_field_makes_work_wait_until_it_is_known_or_retired() {
+    let (clock, runs) = (Arc::new(ManualClock::at(1_000_000)), Arc::new(AtomicU32::new(0)));
+    let node = Node::builder().clock(clock.clone()).start().await.unwrap();
+    let message = Extended::Buy { to: vec![LongAddress::default()] };
+    let new = Servers::<Release<Extended, false>>::start(&node, "orders", runs.clone()).await.unwrap();
+    new.call(&1, (true, message.clone())).await.unwrap();
+    until("the effect has run", async || runs.swap(0, SeqCst) == 1).await;
+    new.stop().await;
+    new.send(&2, (false, message.clone())).await.unwrap();
+    clock.advance(1_000);
+
+    let old = Servers::<Release<Plain, false>>::start(&node, "orders", runs.clone()).await.unwrap();
+    let refused = new.call(&3, (false, message.clone())).await;
+    assert!(
+        matches!(&refused, Err(Error::Unavailable { cause, .. }) if cause.contains("`Buy.to.floor`")),
+        "{refused:?}"
+    );
+    assert_eq!(runs.load(SeqCst), 0);
+    old.call_once(&3, "id", (false, Plain::Buy { to: vec![Address::default()] })).await.unwrap();
+    old.stop().await;
+
+    new.serve(Arc::default()).await.unwrap();
+    assert_eq!(new.call_once(&3, "id", (false, message.clone())).await, Ok(()), "a default is no difference");
+    new.call(&1, (true, message.clone())).await.unwrap();
+    new.stop().await;
+    new.send(&2, (false, message)).await.unwrap();
+    clock.advance(1_000);
+    Servers::<Release<Plain, true>>::start(&node, "orders", runs.clone()).await.unwrap();
+    until("the message, the timer and both effects run", async || runs.load(SeqCst) == 5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_more_work_is_stuck_the_less_often_it_is_tried() {
+    const KEYS: u32 = 1_000;
+    let node = Node::builder().start().await.unwrap();
+    let old = Servers::<Old>::open(&node, "counts").await.unwrap();
+    let new = Servers::<New>::open(&node, "counts").await.unwrap();
+    for key in 0..KEYS {
+        new.send(&key, NewMessage::Double).await.unwrap();
+    }
+    old.serve(()).await.unwrap();
+    let start = Instant::now();
+    let (.., counters) = node.catalog().diagnostics.queues.list().remove(0);
+    until("all were tried twice", async || counters.ended.load(SeqCst) > 2 * u64::from(KEYS)).await;
+    assert!(start.elapsed() > Duration::from_secs(10), "{:?}", start.elapsed());
+    assert!(node.raised_alarms().iter().any(|of| of.name == "stuck_messages"));
 }

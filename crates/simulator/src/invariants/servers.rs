@@ -20,19 +20,31 @@ struct Books {
     stock: Vec<Stock>,
 }
 
-pub(crate) async fn check(cluster: &Cluster, requests: &[Request]) {
-    let until_ms = timeline::now().ms + DRAIN_MS;
-    let books = loop {
-        match in_process(cluster, cluster.member(0), read_books).await.flatten() {
-            Some(Ok(books)) => break books,
+/// Repeats `read` until it succeeds, for the usual time and `extra`.
+pub(super) async fn until_finished<T: Send + 'static, F>(
+    cluster: &Cluster,
+    extra: Duration,
+    read: fn(Shop) -> F,
+) -> T
+where
+    F: Future<Output = Result<T, BoxError>> + Send + 'static,
+{
+    let until_ms = timeline::now().ms + DRAIN_MS + extra.as_millis() as u64;
+    loop {
+        match in_process(cluster, cluster.member(0), read).await.flatten() {
+            Some(Ok(books)) => return books,
             other if timeline::now().ms > until_ms => {
                 let cause =
                     other.and_then(Result::err).unwrap_or_else(|| "the program is not running".into());
                 Invariant::Servers.violated(None, format!("the work is not finished: {cause}"));
             }
-            _ => tokio::time::sleep(Duration::from_millis(500)).await,
+            _ => tokio::time::sleep(Duration::from_millis(470)).await,
         }
-    };
+    }
+}
+
+pub(crate) async fn check(cluster: &Cluster, requests: &[Request]) {
+    let books = until_finished(cluster, Duration::ZERO, read_books).await;
     let checked = check_stock(&books).and_then(|()| check_mails(&books)).and_then(|()| {
         books.carts.iter().try_for_each(|cart| {
             check_cart(cart, &books.ledger).and_then(|()| check_requests(cart, requests))
@@ -45,7 +57,7 @@ pub(crate) async fn check(cluster: &Cluster, requests: &[Request]) {
 
 /// Fails while work remains.
 async fn read_books(shop: Shop) -> Result<Books, BoxError> {
-    let Shop { carts, ledgers, stock, node } = &shop;
+    let Shop { carts, ledgers, stock, node, .. } = &shop;
     let work = ["carts_inbox", "carts_outbox", "carts_dead_letters", "ledgers_inbox", "ledgers_dead_letters"];
     let tables =
         work.map(|name| node.table::<Vec<mnemon::Term>>(name)).into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -71,7 +83,7 @@ async fn read_books(shop: Shop) -> Result<Books, BoxError> {
     node.transaction(read).await
 }
 
-fn require(holds: bool, message: impl FnOnce() -> String) -> Checked {
+pub(super) fn require(holds: bool, message: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err(message()) }
 }
 

@@ -116,7 +116,7 @@ async fn repeat_restore(cluster: &Cluster, table: &Table, via: usize, path: &str
 }
 
 /// Starts a background job and waits until it has ended.
-pub(super) async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
+pub(crate) async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
     let work = async {
         let started_ms = cluster.nodes[via].started_ms.get();
         let mut job = loop {

@@ -17,6 +17,7 @@ const CHECKS: usize = 100;
 
 pub(super) async fn roll(cluster: &Cluster) -> Done {
     cluster.installed_level.set(FormatLevel::NEWEST);
+    cluster.has_new_program.set(true);
     for node in cluster.members() {
         while !cluster.are_all_ready() {
             sleep(POLL).await;

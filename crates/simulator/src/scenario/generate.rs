@@ -245,6 +245,8 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         has_workers: false,
         shares_databases: false,
         skips_deduplication: false,
+        separates_stock: false,
+        billing: None,
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,

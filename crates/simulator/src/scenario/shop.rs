@@ -3,12 +3,12 @@
 use mnemon_testkit::Random;
 
 use super::generate::{duration_ms, fault};
-use super::{PlannedFault, Scenario, TableSpec};
+use super::{Billing, PlannedFault, Scenario, TableSpec};
 use crate::faults::Fault;
 use crate::workloads::Workload;
 
 impl Scenario {
-    /// Durable servers on three to five nodes, under faults, replacements and restarts.
+    /// Durable servers on three to five nodes, under faults, replacements, rollouts and restores.
     #[must_use]
     pub fn for_servers(seed: u64) -> Self {
         let random = &mut Random::from_state(seed);
@@ -19,6 +19,14 @@ impl Scenario {
         (scenario.settings.start_together, scenario.settings.think_ms) =
             (true, random.pick(&[200, 800, 2_000]));
         let span_ms = random.pick(&[2_000, 8_000]);
+        scenario.settings.separates_stock = random.chance(35);
+        if random.chance(75) {
+            let restore_after_ms = random.chance(50).then(|| random.below(span_ms));
+            scenario.settings.billing = Some(Billing { fatal: random.chance(30).into(), restore_after_ms });
+            if random.chance(40) {
+                scenario.plan("rolling-restart", random.below(span_ms), random);
+            }
+        }
         for _ in 0..random.below(3) {
             scenario.plan(
                 random.pick(&["replace", "replace", "rolling-restart", "join"]),

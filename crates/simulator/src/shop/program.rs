@@ -8,7 +8,9 @@ use mnemon_servers::{BoxError, Builder, Context, Server, Servers};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::accounts::Accounts;
 use crate::client::embedded::Program;
+use crate::scenario::Settings;
 
 pub(crate) const CARTS: u64 = 4;
 pub(crate) const ITEMS: u64 = 2;
@@ -26,6 +28,7 @@ pub(crate) struct Shop {
     pub(crate) carts: Servers<Cart>,
     pub(crate) ledgers: Servers<Ledger>,
     pub(crate) stock: Table<Stock>,
+    pub(crate) accounts: Option<Accounts>,
 }
 
 #[derive(Debug, Record, Serialize, Deserialize)]
@@ -151,30 +154,40 @@ impl Server for Ledger {
 }
 
 /// Starts the servers, and retries while the cluster is unavailable.
-pub(crate) async fn start(node: Node, deduplicates: bool, program: Weak<Program>) {
+pub(crate) async fn start(node: Node, settings: Settings, is_new: bool, program: Weak<Program>) {
     let shop = loop {
-        match open(&node, deduplicates).await {
+        match open(&node, settings, is_new).await {
             Ok(shop) => break shop,
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     };
-    // This fails only if the node is stopping.
+    // These fail only if the node is stopping.
+    if let Some(accounts) = &shop.accounts
+        && accounts.serve(node).await.is_err()
+    {
+        return;
+    }
     if shop.carts.serve(shop.clone()).await.is_ok() && shop.ledgers.serve(()).await.is_ok() {
         program.upgrade().inspect(|program| drop(program.shop.set(shop)));
     }
 }
 
-async fn open(node: &Node, deduplicates: bool) -> Result<Shop, BoxError> {
-    fn builder<S: Server>(node: &Node, name: &str) -> Builder<S> {
-        let backoff = (Duration::from_millis(10), Duration::from_secs(1));
-        Servers::builder(node, name).handler_timeout(Duration::from_secs(8)).backoff(backoff.0, backoff.1)
-    }
-    let retention = if deduplicates { Duration::from_hours(1) } else { Duration::ZERO };
+pub(super) fn builder<S: Server>(node: &Node, name: &str) -> Builder<S> {
+    let backoff = (Duration::from_millis(10), Duration::from_secs(1));
+    Servers::builder(node, name).handler_timeout(Duration::from_secs(8)).backoff(backoff.0, backoff.1)
+}
+
+async fn open(node: &Node, settings: Settings, is_new: bool) -> Result<Shop, BoxError> {
+    let retention = if settings.skips_deduplication { Duration::ZERO } else { Duration::from_hours(1) };
     Ok(Shop {
         node: node.clone(),
-        // In a large cluster, the servers' tables are in another group, so their commits have two phases.
-        stock: node.define("stock").copies(Placement::All).disc(Durability::Commit).await?,
+        stock: node
+            .define("stock")
+            .copies(if settings.separates_stock { Placement::Count(3) } else { Placement::All })
+            .disc(Durability::Commit)
+            .await?,
         carts: builder(node, "carts").retention(retention).open().await?,
         ledgers: builder(node, "ledgers").open().await?,
+        accounts: if settings.billing.is_some() { Some(Accounts::open(node, is_new).await?) } else { None },
     })
 }

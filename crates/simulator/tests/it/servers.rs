@@ -21,7 +21,7 @@ fn servers_apply_every_message_and_timer_once() {
 #[test]
 fn the_check_fails_without_deduplication() {
     let mut scenario = Scenario::for_servers(1);
-    (scenario.operations, scenario.faults) = Default::default();
+    (scenario.operations, scenario.faults, scenario.settings.billing) = Default::default();
     (scenario.settings.skips_deduplication, scenario.settings.think_ms) = (true, 100);
     let violation = runner().run(&scenario).violation.expect("a repeated call is applied twice");
     assert_eq!(violation.invariant, Invariant::Servers, "{violation}");

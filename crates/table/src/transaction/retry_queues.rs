@@ -1,4 +1,4 @@
-//! Retry queues. Transactions that conflict repeatedly on the same rows queue for them, so that each commits
+//! Retry queues. Transactions that conflict on the same rows queue for them, so that each commits
 //! in turn.
 //!
 //! The first place in a row's queue does not block writers that do not queue, until its holder *closes* the row.
@@ -62,6 +62,8 @@ struct QueueEntry {
     retry_queues: Arc<RetryQueues>,
     row: ContestedRow,
     closes: bool,
+    /// Whether another entry was ahead of this one.
+    has_waited: bool,
     /// The queue's lock, held while this entry is first in the queue.
     first: Option<OwnedMutexGuard<()>>,
 }
@@ -107,7 +109,13 @@ impl RetryQueues {
         let mut rows = self.rows.lock();
         let queueing = rows.entry(row.clone()).or_default();
         queueing.count += 1;
-        let place = QueueEntry { retry_queues: self.clone(), row: row.clone(), closes: false, first: None };
+        let place = QueueEntry {
+            retry_queues: self.clone(),
+            row: row.clone(),
+            closes: false,
+            has_waited: queueing.count > 1,
+            first: None,
+        };
         (place, queueing.queue.clone())
     }
 
@@ -143,6 +151,11 @@ impl RetryQueues {
 }
 
 impl Place {
+    /// Whether another transaction was ahead in one of the queues.
+    pub(super) fn has_waited(&self) -> bool {
+        self.0.iter().any(|entry| entry.has_waited)
+    }
+
     /// Closes these rows. Writes that are not part of a closure wait for them up to `limit`.
     pub(super) fn block_writers_for(&mut self, limit: Duration) {
         for place in self.0.iter_mut().filter(|place| !place.closes) {

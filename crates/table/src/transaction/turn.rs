@@ -2,8 +2,7 @@
 //!
 //! | Conflicts | The next attempt |
 //! |---|---|
-//! | 1 | starts at once |
-//! | 2 | queues: on this node for the rows that have changed, or in their groups' logs for fetched rows |
+//! | 1 | queues on this node for the rows that have changed. If it has to wait there, the rows are hot, and it also queues in their groups' logs. So it does for all fetched rows |
 //! | 3 | makes the other writers of the changed rows wait, and locks all its replicated rows |
 //! | 5 | makes the writers of all its rows wait |
 //! | 8 | does both for whole tables, because its rows keep differing |
@@ -30,7 +29,6 @@ use crate::error::{TableError, describe_table};
 use crate::router::Destination;
 use crate::router::remote::Request;
 
-const CONFLICTS_BEFORE_QUEUEING: u32 = 2;
 const CONFLICTS_BEFORE_BLOCKING: u32 = 3;
 const CONFLICTS_BEFORE_ALL_ROWS: u32 = 5;
 const CONFLICTS_BEFORE_WHOLE_TABLES: u32 = 8;
@@ -251,7 +249,7 @@ impl Contention {
     async fn escalate(&mut self, catalog: &Catalog, changed: Option<ContestedRow>, is_command: bool) {
         let conflicts = self.conflicts;
         self.used.extend(changed.clone());
-        let mut rows = BTreeSet::from_iter(changed.filter(|_| conflicts >= CONFLICTS_BEFORE_QUEUEING));
+        let mut rows = BTreeSet::from_iter(changed);
         if conflicts >= CONFLICTS_BEFORE_ALL_ROWS {
             rows.extend(self.used.iter().cloned());
         }
@@ -273,9 +271,8 @@ impl Contention {
         if let Some(place) = self.place.as_mut().filter(|_| conflicts >= CONFLICTS_BEFORE_BLOCKING) {
             place.block_writers_for(if is_command { COMMAND_RUN_TIME } else { WRITER_WAIT });
         }
-        if conflicts >= CONFLICTS_BEFORE_BLOCKING
-            || conflicts >= CONFLICTS_BEFORE_QUEUEING && !self.fetched.is_empty()
-        {
+        let is_hot = self.place.as_ref().is_some_and(Place::has_waited);
+        if conflicts >= CONFLICTS_BEFORE_BLOCKING || is_hot || !self.fetched.is_empty() {
             self.lock(catalog, self.time.left()).await;
         }
     }
@@ -295,7 +292,8 @@ impl Contention {
         debug_assert!(self.locks.is_none(), "a transaction that holds locks would wait for itself");
         let Some(catalog) = catalog.router.catalog() else { return };
         let mut rows = self.fetched.clone();
-        rows.extend(catalog.row_locks(&self.used));
+        let needs_all = self.conflicts >= CONFLICTS_BEFORE_BLOCKING || self.unlocked > 0 || !rows.is_empty();
+        rows.extend(catalog.row_locks(if needs_all { &self.used } else { &self.queued }));
         if rows.len() > LOCKED_ROWS_MAX || self.conflicts >= CONFLICTS_BEFORE_WHOLE_TABLES {
             rows = rows.into_iter().map(RowLock::widened).collect();
         }
@@ -379,7 +377,7 @@ mod tests {
         for mut turn in [Turn::default(), Turn::of_closure(TransactionOptions::default())] {
             for conflicts in 1..=10 {
                 turn = conflict(&catalog, turn, 0..2).await.unwrap();
-                assert_eq!(turn.is_held(), conflicts >= 2);
+                assert!(turn.is_held());
                 let blocked = [0, 1, 2].map(|key| is_blocked(&catalog, key));
                 assert_eq!(blocked, [3, 5, 8].map(|first| conflicts >= first), "after {conflicts} conflicts");
             }
