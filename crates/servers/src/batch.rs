@@ -39,6 +39,10 @@ impl Job {
         if let Self::Stored(id) = self { Some(id) } else { None }
     }
 
+    pub(crate) fn message(&self) -> Option<&EntryId> {
+        self.entry().filter(|id| !id.is_timer())
+    }
+
     pub(crate) fn is_timer(&self) -> bool {
         self.entry().is_some_and(EntryId::is_timer)
     }
@@ -64,8 +68,8 @@ pub(crate) struct Batch<'a> {
 
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// The messages that were found in the mailbox. If there are any, no job was processed.
-    pub(crate) mailbox: Vec<EntryId>,
+    /// The messages in the mailbox, if they are not those among the jobs. No job was then processed.
+    pub(crate) mailbox: Option<Vec<EntryId>>,
     /// One element for each job that was processed.
     pub(crate) responses: Vec<Option<Response>>,
     /// The kind of each job that has succeeded, and when it became due.
@@ -122,13 +126,20 @@ impl Batch<'_> {
         if self.reads_mailbox {
             // Concurrent reads share one round trip to the leader.
             let look_up = async {
-                let Some(Job::Call(first)) = self.jobs.first() else { return Ok(()) };
-                ledger.look_up(&Place::of_call(&first.request), first.request.sent_ms).await.map(drop)
+                match self.jobs.first() {
+                    Some(Job::Call(Call { request, .. })) => {
+                        ledger.look_up(&Place::of_call(request), request.sent_ms).await.map(drop)
+                    }
+                    Some(Job::Stored(id)) => {
+                        transaction.get(&self.host.service.tables.inbox, id).await.map(drop)
+                    }
+                    None => Ok(()),
+                }
             };
             let (mailbox, looked_up) = tokio::join!(mailbox::list(&self.host.service, self.key), look_up);
             let mailbox = looked_up.and(mailbox)?;
-            if !mailbox.is_empty() {
-                return Ok(Outcome { mailbox, ..Outcome::default() });
+            if !self.jobs.iter().map_while(Job::message).eq(&mailbox) {
+                return Ok(Outcome { mailbox: Some(mailbox), ..Outcome::default() });
             }
         }
         let mut attempt = Attempt { batch: self, transaction: &transaction, outcome: Outcome::default() };
@@ -177,7 +188,7 @@ impl Attempt<'_> {
             }
             Seen::New => {}
         }
-        let stable_id = place.stable_id(&host.service, &request.message);
+        let stable_id = place.stable_id(&host.service);
         let turn = self.turn(Delivery { entry: None, stable_id, failures: 0, since_ms: request.sent_ms });
         let fault = match self.handle(turn, &request.message, None).await {
             Ok(reply) => {

@@ -103,7 +103,8 @@ impl<S: Server> Context<S> {
     pub async fn emit(&self, effect: S::Effect) -> Result<(), Error> {
         let Turn { service, key, .. } = &*self.turn;
         let (id, effect) = (turn::next_id(service, Product::Effect), service.codecs.effect.store(effect)?);
-        let entry = Entry::new(EntryId::effect(key.clone(), id.clone()), effect, id, service.now_ms());
+        let entry =
+            Entry::new(EntryId::effect(service, key.clone(), id.clone()), effect, id, service.now_ms());
         Ok(self.transaction().write(&service.tables.outbox, &entry).await?)
     }
 

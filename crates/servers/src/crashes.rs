@@ -17,6 +17,8 @@ use crate::{routing, timers};
 
 /// How often an entry may end the process while it runs alone, however many attempts it has left.
 const CRASHES_MAX: usize = 3;
+/// A record rewrites whole rows, and ends after this many bytes.
+const RECORD_BYTES: usize = 1 << 20;
 
 /// How an entry may run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,19 +61,24 @@ pub(crate) async fn set_aside(
     record_failure(host, transaction, entry, &Fault::Permanent(cause.to_owned())).await
 }
 
-/// Records a run for some of the first of these inbox entries, and returns those that may now be handled. If there are none,
+/// Records a run for some of the first of these inbox entries, and returns how many may now be handled. If none may,
 /// the first must run alone.
 pub(crate) async fn record(host: &Host, ids: &[EntryId], is_alone: bool) -> Result<usize, mnemon::Error> {
     let (service, inbox) = (&*host.service, &host.service.tables.inbox);
     let record = |transaction: Transaction| async move {
         let (mut admitted, mut failures) = (0, Vec::new());
+        let mut bytes = 0;
         for id in ids {
+            if bytes > RECORD_BYTES {
+                break;
+            }
             let can_run = |entry: &Entry| {
                 entry.due_ms <= service.now_ms()
                     && host.behaviour.check(entry.content()).is_ok()
                     && timers::successor(service, entry).is_ok()
             };
             if let Some(entry) = transaction.get(inbox, id).await?.filter(can_run) {
+                bytes += mnemon::term::to_record(&entry)?.as_bytes().len();
                 match verdict(service, &entry) {
                     Verdict::Never => failures.push(set_aside(host, &transaction, entry).await?),
                     Verdict::Alone if !is_alone => break,
@@ -82,7 +89,11 @@ pub(crate) async fn record(host: &Host, ids: &[EntryId], is_alone: bool) -> Resu
         }
         Ok::<_, mnemon::Error>((admitted, failures))
     };
-    let (admitted, failures) = service.node.transaction(record).await?;
+    let (admitted, failures) = match service.node.transaction(record).await {
+        // Handling the entries is what frees their memory, and a row of the largest size has no room for a record.
+        Err(mnemon::Error::OutOfMemory(_) | mnemon::Error::TooLarge { .. }) => return Ok(1),
+        recorded => recorded?,
+    };
     failures.iter().for_each(|failure| failure.report(service));
     Ok(admitted)
 }

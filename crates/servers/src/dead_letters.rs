@@ -100,7 +100,8 @@ pub(crate) async fn record_failure(
     let (kind, key) = (entry.id.kind(), entry.id.key().clone());
     let sequel = if attempt < retries.attempts && !matches!(fault, Fault::Permanent(_)) {
         entry = entry.postponed(service.ms_after(retries.delay_after(attempt)));
-        entry.runs.retain(|run| run.0 != service.session);
+        // It has an outcome, so it was not what ended the earlier runs.
+        entry.runs.clear();
         (entry.failures, entry.error, entry.waits_for) = (attempt, Some(error.clone()), None);
         transaction.write(table, &entry).await?;
         Sequel::Retry
@@ -126,8 +127,13 @@ async fn give_up(
         transaction.write(&service.tables.inbox, &next).await?;
     }
     let timer = Timer::of(service, &entry.id);
+    let mut id = entry.stable_id();
+    // An idempotency key may have been used again.
+    while transaction.get(&service.tables.dead_letters, &id).await?.is_some() {
+        id.push('+');
+    }
     let letter = DeadLetter {
-        id: entry.stable_id(),
+        id,
         key: entry.id.key().clone(),
         is_effect,
         payload: entry.content().clone(),
@@ -147,7 +153,7 @@ pub(crate) async fn retry(service: &Service, id: &str) -> Result<bool, mnemon::E
         transaction.remove(&tables.dead_letters, id).await?;
         let since_ms = letter.since_ms.unwrap_or_else(|| service.now_ms());
         if letter.is_effect {
-            let id = EntryId::effect(letter.key, letter.id.clone());
+            let id = EntryId::effect(service, letter.key, letter.id.clone());
             transaction.write(&tables.outbox, &Entry::new(id, letter.payload, letter.id, since_ms)).await?;
         } else {
             let mailbox = Mailbox { service, key: &letter.key, transaction: &transaction };

@@ -36,7 +36,7 @@ pub(crate) async fn run(host: &Host, offered: Entry, shutdown: impl Future<Outpu
     };
     let alone = match crashes::verdict(service, &offered) {
         Verdict::Alone => tokio::select! {
-            alone = service.run_alone() => Some(alone),
+            alone = service.run_alone(&offered.id) => Some(alone),
             () = &mut shutdown => return ExitReason::Shutdown,
         },
         _ => None,

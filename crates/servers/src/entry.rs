@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids;
 use crate::schedule::Rule;
+use crate::service::Service;
 
 const EFFECT: &str = "effect";
 const MESSAGE: &str = "message";
@@ -35,8 +36,9 @@ impl EntryId {
         Self(key, TIMER.to_owned(), position, session.to_owned())
     }
 
-    pub(crate) fn effect(key: Term, id: String) -> Self {
-        Self(key, EFFECT.to_owned(), 0, id)
+    /// The position is random, because an idempotency key that is used again repeats the `id`.
+    pub(crate) fn effect(service: &Service, key: Term, id: String) -> Self {
+        Self(key, EFFECT.to_owned(), service.random_number(), id)
     }
 
     pub(crate) fn key(&self) -> &Term {

@@ -53,6 +53,8 @@ struct Slot {
 #[derive(Default)]
 pub(crate) struct Work {
     pub(crate) calls: Vec<Call>,
+    /// A message that is probably the only one in the mailbox.
+    pub(crate) message: Option<EntryId>,
     /// Due timers, earliest first.
     pub(crate) timers: Vec<EntryId>,
     /// Set if the inbox has something due. The scheduler's permits limit the number of such keys.
@@ -137,7 +139,9 @@ impl Host {
         self.add_work(entry.key().clone(), |work| {
             work.permit = Some(permit);
             // The scheduler offers any further timers again.
-            if entry.is_timer() && work.timers.len() < self.service.settings.mailbox_limit {
+            if !entry.is_timer() {
+                work.message.get_or_insert(entry);
+            } else if work.timers.len() < self.service.settings.mailbox_limit {
                 work.timers.push(entry);
             }
         });

@@ -114,9 +114,11 @@ impl<'a> Round<'a> {
         }
     }
 
-    async fn run(mut self, Work { calls, timers, permit: _permit }: Work) -> End {
+    async fn run(mut self, Work { calls, message, timers, permit: _permit }: Work) -> End {
         let _activity = self.host.service.activity();
-        self.jobs.extend(timers.into_iter().map(Job::Stored).chain(calls.into_iter().map(Job::Call)));
+        self.jobs.extend(
+            message.into_iter().chain(timers).map(Job::Stored).chain(calls.into_iter().map(Job::Call)),
+        );
         while self.stop.is_none() && (self.reads_mailbox || !self.jobs.is_empty()) {
             let was_rejected = self.rejection.is_some();
             if let Err(error) = self.commit_batch().await {
@@ -147,8 +149,9 @@ impl<'a> Round<'a> {
         };
         let outcome = batch.commit().boxed().await?;
         self.reads_mailbox = false;
-        if !outcome.mailbox.is_empty() {
-            outcome.mailbox.into_iter().rev().for_each(|id| self.jobs.push_front(Job::Stored(id)));
+        if let Some(mailbox) = outcome.mailbox {
+            self.jobs.pop_front_if(|job| job.message().is_some());
+            mailbox.into_iter().rev().for_each(|id| self.jobs.push_front(Job::Stored(id)));
             self.size = MAX_BATCH;
             return Ok(());
         }
@@ -187,16 +190,17 @@ impl<'a> Round<'a> {
     /// Records a run for the first stored jobs.
     async fn record_runs(&mut self) -> Result<(), mnemon::Error> {
         let mut ids = Vec::from_iter(self.jobs.iter().take(MAX_BATCH).map_while(Job::entry).cloned());
-        // If the record fails, it concerns all these jobs and no others.
-        self.size = ids.len();
+        // A refusal is then attributed to the first job, and ends the round if it happens again.
+        self.size = 1;
         self.recorded
             .extend(ids.iter().filter(|id| !self.recorded.contains(id)).cloned().collect::<Vec<_>>());
         self.admitted = crashes::record(self.host, &ids, false).await?;
         if self.admitted == 0 {
             ids.truncate(1);
-            self.alone = Some(self.host.service.run_alone().await);
+            self.alone = Some(self.host.service.run_alone(&ids[0]).await);
             self.admitted = crashes::record(self.host, &ids, true).await?;
         }
+        self.size = self.admitted;
         Ok(())
     }
 

@@ -89,7 +89,8 @@ impl Deadline {
         let at_ms = service.ms_after(lifetime / 2).next_multiple_of(step_ms);
         let id = |row: u64| (Term::nil(), false, format!("until {at_ms}, {row}"));
         let own = id(routing::hash(service, key) % Self::ROWS);
-        if service.stored_deadline_ms.load(Relaxed) != at_ms {
+        let was_cleared = || matches!(service.tables.replies.dirty_read(&own), Ok(None));
+        if service.stored_deadline_ms.load(Relaxed) != at_ms || was_cleared() {
             let (replies, own) = (&service.tables.replies, &own);
             let store = |transaction: Transaction| async move {
                 if transaction.get(replies, own).await?.is_none() {
@@ -159,12 +160,12 @@ impl Place {
     }
 
     /// The ID from which those of the message's effects derive. It is the same in every retry.
-    pub(crate) fn stable_id(&self, service: &Service, message: &Term) -> String {
+    pub(crate) fn stable_id(&self, service: &Service) -> String {
         let (key, is_call, name) = &self.id;
         match self.numbers {
             Some((number, _)) => format!("{name}-{number}"),
-            // After the retention time, the idempotency key may be used for another message.
-            None => service.id_within(key, [&i64::from(*is_call).into(), &name.as_str().into(), message]),
+            // The message is left out, because a retry may store it differently.
+            None => service.id_within(key, [&i64::from(*is_call).into(), &name.as_str().into()]),
         }
     }
 }

@@ -86,7 +86,7 @@ impl Owners {
 
     /// Whether a due message or timer may have been running in a process that has died.
     pub(crate) fn is_in_doubt(&self, service: &Service, entry: &Entry) -> bool {
-        let due_ms = entry.due_ms.max(entry.since_ms.unwrap_or(0));
+        let due_ms = if entry.due_ms == 0 { entry.since_ms.unwrap_or(0) } else { entry.due_ms };
         !entry.runs.is_empty() || !self.owns(service, entry.id.key()) || due_ms < self.0.read().doubt_ms
     }
 }

@@ -66,7 +66,11 @@ impl<'a, S: Server> Sending<'a, S> {
         let Some(name) = self.idempotency_key else {
             return self.store(transaction, key, payload, turn::next_id(service, Product::Message)).await;
         };
-        let (place, deadline) = (Place::of_sent(key, name), Deadline::start(service, key).await?);
+        let deadline = match Deadline::start(service, key).await {
+            Err(mnemon::Error::Aborted(_)) => Err(mnemon::Error::Conflict),
+            started => started,
+        };
+        let (place, deadline) = (Place::of_sent(key, name), deadline?);
         let mut ledger = Ledger::new(service, transaction, deadline.as_ref());
         match ledger.look_up(&place, service.now_ms()).await? {
             Seen::New => {}
@@ -76,12 +80,10 @@ impl<'a, S: Server> Sending<'a, S> {
                 return Err(Error::KeyReused { servers: service.name.clone() });
             }
             Seen::Replied { .. } => return Ok(()),
-            Seen::Abandoned => {
-                let cause = "the transaction has run for too long".to_owned();
-                return Err(Error::Unavailable { servers: service.name.clone(), cause });
-            }
+            // A handler that returns this loses no attempt.
+            Seen::Abandoned => return Err(mnemon::Error::Conflict.into()),
         }
-        self.store(transaction, key, payload, place.stable_id(service, payload)).await?;
+        self.store(transaction, key, payload, place.stable_id(service)).await?;
         ledger.record(&place, payload, Term::nil(), self.delay);
         Ok(ledger.write().await?)
     }

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use crate::archive::Archive;
 use crate::client::InFlight;
 use crate::codecs::Codecs;
+use crate::entry::EntryId;
 use crate::host::Host;
 use crate::ids;
 use crate::settings::Settings;
@@ -116,9 +117,9 @@ impl Service {
         Activity(&self.counters)
     }
 
-    /// Waits until no other work that may end the process runs on this node.
-    pub(crate) async fn run_alone(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.node.catalog().diagnostics.queues.alone.lock().await
+    /// Waits until no other work of its kind runs alone on this node. Effects have their own lock, because they may call servers.
+    pub(crate) async fn run_alone(&self, id: &EntryId) -> tokio::sync::MutexGuard<'_, ()> {
+        self.node.catalog().diagnostics.queues.alone[usize::from(id.is_effect())].lock().await
     }
 
     pub(crate) fn count_success(&self, kind: WorkKind, since_ms: Option<u64>) {

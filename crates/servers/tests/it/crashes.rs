@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mnemon::{Event, ManualClock, Term};
 
-use crate::journal::Step::{Append, Emit, Fatal, Timer, Unavailable, Wait};
+use crate::journal::Step::{Append, Cancel, Emit, Fatal, Timer, Unavailable, Wait};
 use crate::journal::{FATAL_EFFECT, Program, SLOW_EFFECT, name};
 use crate::until;
 
@@ -20,6 +20,7 @@ async fn crash_until_set_aside(program: &mut Program, clock: &ManualClock) -> us
             return crashes;
         }
         crashes += 1;
+        assert!(crashes < 10, "it is never set aside");
         clock.advance(60_000);
         *program = program.restart().await;
     }
@@ -87,4 +88,27 @@ async fn graceful_restarts_cost_no_attempt() {
         }
         assert_eq!(program.journals.dead_letters().size(), 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fatal_timer_that_an_operator_runs_early_is_set_aside() {
+    let (mut program, clock) = Program::alone(|builder| builder).await;
+    program.call("a", [Timer(name("t"), Duration::from_hours(1_000), vec![Fatal])]).await.unwrap();
+    program.journals.retry_waiting(&program.journals.waiting(1).await.unwrap()[0].id).await.unwrap();
+    assert_eq!(crash_until_set_aside(&mut program, &clock).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_runs_of_large_messages_are_recorded_in_small_commits() {
+    let (program, clock) = Program::alone(|builder| builder).await;
+    program.journals.stop().await;
+    for number in 0..4 {
+        program.send("a", [Append(number), Cancel("x".repeat(600_000))]).await;
+    }
+    let mut changes = program.node.table::<Vec<Term>>("journals_inbox").unwrap().subscribe().unwrap();
+    clock.advance(1);
+    program.restart().await.until_stored("a", &[0, 1, 2, 3]).await;
+    let commit_of = |event| if let Event::Written { clock, .. } = event { Some(clock) } else { None };
+    let commits = Vec::from_iter(std::iter::from_fn(|| changes.try_recv().unwrap()).filter_map(commit_of));
+    assert_eq!(Vec::from_iter(commits.chunk_by(u64::eq).map(<[_]>::len)), [2, 2]);
 }

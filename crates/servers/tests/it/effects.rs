@@ -119,3 +119,11 @@ async fn a_shutdown_lets_effects_finish_and_hands_over_the_slower_ones() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idempotency_key_that_is_used_again_replaces_no_effect_or_dead_letter() {
+    let (program, _) = Program::alone(|builder| builder.retention(Duration::ZERO).attempts(1)).await;
+    let call = |effect| program.journals.call_once("a", "id", vec![Emit(effect)]);
+    assert_eq!(tokio::join!(call(1), call(2)), (Ok(vec![]), Ok(vec![])));
+    until("both have failed", async || program.journals.dead_letters().size() == 2).await;
+}

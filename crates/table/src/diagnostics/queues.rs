@@ -136,8 +136,8 @@ struct Registration {
 #[derive(Default)]
 pub struct Queues {
     by_name: Mutex<BTreeMap<String, Registration>>,
-    /// Held during a run of work that may end the process, so that no other such work is blamed for that.
-    pub alone: tokio::sync::Mutex<()>,
+    /// Held during a run of a handler, or of an effect, that may end the process, so that no other such run is blamed.
+    pub alone: [tokio::sync::Mutex<()>; 2],
 }
 
 impl Queues {
