@@ -114,7 +114,7 @@ impl Entry {
         }
     }
 
-    /// The ID from which those of its effects, messages and timers derive. Earlier releases have stored none.
+    /// The IDs of its effects, messages and timers derive from this one. Earlier releases have stored none.
     pub(crate) fn stable_id(&self) -> String {
         let EntryId(key, kind, position, name) = &self.id;
         match &self.stable_id {

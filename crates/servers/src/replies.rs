@@ -159,7 +159,7 @@ impl Place {
         Self { id: (key.clone(), false, format!("sent {idempotency_key}")), numbers: None }
     }
 
-    /// The ID from which those of the message's effects derive. It is the same in every retry.
+    /// The IDs of the message's effects derive from this one, which is the same in every retry.
     pub(crate) fn stable_id(&self, service: &Service) -> String {
         let (key, is_call, name) = &self.id;
         match self.numbers {

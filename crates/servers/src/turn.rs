@@ -25,7 +25,7 @@ pub(crate) struct Turn {
     pub(crate) full_mailbox: Mutex<Option<(String, Term)>>,
 }
 
-/// What is known about the message that is being handled.
+/// The message that is being handled.
 pub(crate) struct Delivery {
     /// Its row, unless it is a call.
     pub(crate) entry: Option<EntryId>,
@@ -35,7 +35,7 @@ pub(crate) struct Delivery {
     pub(crate) since_ms: u64,
 }
 
-/// What a handler makes. Each kind is counted separately, so that a change in one leaves the IDs of the others.
+/// The kinds of entry that a handler creates. Each is counted separately, so that a change in one keeps the IDs of the others.
 #[derive(Clone, Copy)]
 pub(crate) enum Product {
     Effect = 0,

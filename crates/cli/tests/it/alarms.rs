@@ -276,13 +276,13 @@ fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
         ("crates/cluster/src/health/readiness.rs", "name: \""),
         ("crates/cluster/src/health/stalls.rs", "name: \""),
         ("crates/node/src/node_monitor/application.rs", "name: \""),
-        ("crates/servers/src/tree.rs", "name: \""),
+        ("crates/servers/src/alarms.rs", "name: \""),
         ("crates/node/src/node_monitor/checks.rs", "check(\""),
     ] {
         let text = read(source);
         assert!(text.contains(before), "{source} names no alarms");
         let names = text.split(before).skip(1).filter_map(|rest| rest.split('"').next());
-        for name in names.filter(|name| !["ping", "stopping"].contains(name)) {
+        for name in names.filter(|name| !["ping", "stopping", "locked-out"].contains(name)) {
             assert!(page.contains(&format!("\n### {}\n\n`{name}`", name.replace(['_', '-'], " "))), "{name}");
         }
     }

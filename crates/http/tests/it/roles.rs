@@ -39,6 +39,10 @@ const EXPECTED: &str = "
     POST /api/v1/tables/{name}/copies admin
     GET /api/v1/cluster/tables viewer
     GET /api/v1/cluster/tables/{name} viewer
+    GET /api/v1/servers viewer
+    GET /api/v1/servers/{name} viewer
+    POST /api/v1/servers/{name}/retry operator
+    POST /api/v1/servers/{name}/discard admin
     GET /api/v1/backups viewer
     POST /api/v1/backups operator
     POST /api/v1/backups/{name}/verify operator
@@ -131,6 +135,16 @@ fn every_path_refuses_users_without_its_role() {
     }
     let expected: Vec<&str> = EXPECTED.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     assert_eq!(known, expected);
+}
+
+#[test]
+fn the_work_of_servers_needs_the_rights_on_their_tables() {
+    let site = site(HttpConfig::default());
+    for (method, action) in [("GET", ""), ("POST", "/retry"), ("POST", "/discard")] {
+        let status =
+            |name| site.ask(method, &format!("/api/v1/servers/{name}{action}"), Some("ada"), "").status;
+        assert_eq!((status("salaries"), status("orders")), (403, 404), "{action}");
+    }
 }
 
 #[test]

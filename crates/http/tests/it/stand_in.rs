@@ -132,6 +132,9 @@ impl MonitoredNode for MockNode {
     }
 
     fn may_read(&self, user: &str, table: &str) -> bool {
+        let of_servers =
+            ["_inbox", "_outbox", "_dead_letters"].iter().find_map(|end| table.strip_suffix(end));
+        let table = of_servers.unwrap_or(table);
         USERS.iter().find(|(name, ..)| *name == user).is_none_or(|(.., readable)| *readable == table)
     }
 

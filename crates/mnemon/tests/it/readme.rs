@@ -19,6 +19,7 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/service/app.rs"),
     include_str!("../../examples/service/records.rs"),
     include_str!("../../../servers/examples/carts.rs"),
+    include_str!("../../../servers/examples/billing.rs"),
 ];
 
 /// Marks lines of the example that a page omits.

@@ -275,10 +275,10 @@ async fn a_conflicting_attempt_drops_its_result_before_waiting() {
     let transaction = node.transaction(async |tx| {
         let held = lock.lock().await;
         tx.read(&accounts, &1).await?;
-        if std::mem::replace(&mut *runs.lock().unwrap(), 1) == 0 {
+        *runs.lock().unwrap() += 1;
+        // After the first conflict, nothing is ahead in the queue, so only the second one waits.
+        if *runs.lock().unwrap() <= 2 {
             accounts.write(&(1, 2)).await?;
-        } else {
-            *runs.lock().unwrap() = 2;
         }
         tx.write(&accounts, &(1, 3)).await.map(|()| held)
     });
@@ -286,7 +286,7 @@ async fn a_conflicting_attempt_drops_its_result_before_waiting() {
     let mut was_free_between = false;
     let watched = std::future::poll_fn(|context| {
         let polled = transaction.as_mut().poll(context);
-        was_free_between |= *runs.lock().unwrap() == 1 && lock.try_lock().is_ok();
+        was_free_between |= *runs.lock().unwrap() == 2 && lock.try_lock().is_ok();
         polled
     });
     drop(watched.await.unwrap());

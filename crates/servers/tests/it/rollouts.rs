@@ -202,14 +202,16 @@ async fn an_unknown_field_makes_work_wait_until_it_is_known_or_retired() {
     old.call_once(&3, "id", (false, Plain::Buy { to: vec![Address::default()] })).await.unwrap();
     old.stop().await;
 
-    new.serve(Arc::default()).await.unwrap();
+    new.serve(runs.clone()).await.unwrap();
+    until("the message, the timer and the effect run too", async || runs.load(SeqCst) == 4).await;
     assert_eq!(new.call_once(&3, "id", (false, message.clone())).await, Ok(()), "a default is no difference");
     new.call(&1, (true, message.clone())).await.unwrap();
     new.stop().await;
     new.send(&2, (false, message)).await.unwrap();
     clock.advance(1_000);
+    runs.store(0, SeqCst);
     Servers::<Release<Plain, true>>::start(&node, "orders", runs.clone()).await.unwrap();
-    until("the message, the timer and both effects run", async || runs.load(SeqCst) == 5).await;
+    until("the message, the timer and both effects run", async || runs.load(SeqCst) == 4).await;
 }
 
 #[tokio::test(start_paused = true)]
