@@ -3,7 +3,7 @@
 -module(mnemon).
 
 -export([start/0, start/1, stop/0, lkill/0, create_schema/1, create_schema/2, delete_schema/1, change_config/2]).
--export([system_info/1, info/0, schema/0, schema/1, error_description/1, set_debug_level/1]).
+-export([system_info/0, system_info/1, info/0, schema/0, schema/1, error_description/1, set_debug_level/1]).
 -export([set_master_nodes/1, set_master_nodes/2, force_load_table/1, change_table_majority/2, dump_log/0, sync_log/0]).
 -export([transaction/1, transaction/2, transaction/3, sync_transaction/1, sync_transaction/2,
          sync_transaction/3, async_dirty/1, async_dirty/2, sync_dirty/1, sync_dirty/2, ets/1, ets/2,
@@ -76,6 +76,11 @@ change_config(Key, Value) -> mnemon_system:change_config(Key, Value).
 -spec set_debug_level(atom()) -> term().
 set_debug_level(Level) -> mnemon_system:set_debug_level(Level).
 
+-spec system_info() -> yes | no.
+system_info() ->
+    _ = mnemon_app:is_running() andalso info(),
+    system_info(is_running).
+
 -spec system_info(atom()) -> term().
 system_info(Item) -> mnemon_system:info(Item).
 
@@ -131,13 +136,13 @@ transaction(Fun, Retries) -> transaction(Fun, [], Retries).
 transaction(Fun, Args, Retries) -> mnemon_activity:transaction(Fun, Args, Retries).
 
 -spec sync_transaction(function()) -> result(term()).
-sync_transaction(Fun) -> transaction(Fun).
+sync_transaction(Fun) -> sync_transaction(Fun, []).
 
 -spec sync_transaction(function(), list() | retries()) -> result(term()).
-sync_transaction(Fun, ArgsOrRetries) -> transaction(Fun, ArgsOrRetries).
+sync_transaction(Fun, ArgsOrRetries) -> mnemon_mirror:synchronously(fun() -> transaction(Fun, ArgsOrRetries) end).
 
 -spec sync_transaction(function(), list(), retries()) -> result(term()).
-sync_transaction(Fun, Args, Retries) -> transaction(Fun, Args, Retries).
+sync_transaction(Fun, Args, Retries) -> mnemon_mirror:synchronously(fun() -> transaction(Fun, Args, Retries) end).
 
 -spec async_dirty(function()) -> term().
 async_dirty(Fun) -> async_dirty(Fun, []).
@@ -149,7 +154,7 @@ async_dirty(Fun, Args) -> mnemon_activity:dirty(Fun, Args).
 sync_dirty(Fun) -> sync_dirty(Fun, []).
 
 -spec sync_dirty(function(), list()) -> term().
-sync_dirty(Fun, Args) -> mnemon_activity:dirty(Fun, Args).
+sync_dirty(Fun, Args) -> mnemon_activity:run(sync_dirty, Fun, Args).
 
 -spec ets(function()) -> term().
 ets(Fun) -> ets(Fun, []).

@@ -26,12 +26,16 @@ mode() ->
 is_transaction() -> get(?MODULE) =:= transaction.
 
 -spec run(term(), function(), list()) -> term().
-run(Kind, Fun, Args) when Kind =:= ets; Kind =:= async_dirty; Kind =:= sync_dirty ->
+run(Kind, Fun, Args) when Kind =:= ets; Kind =:= async_dirty ->
     dirty(Fun, Args);
+run(sync_dirty, Fun, Args) ->
+    mnemon_mirror:synchronously(fun() -> dirty(Fun, Args) end);
 run(Kind, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
     run({Kind, infinity}, Fun, Args);
-run({Kind, Retries}, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
+run({transaction, Retries}, Fun, Args) ->
     value(transaction(Fun, Args, Retries));
+run({sync_transaction, Retries}, Fun, Args) ->
+    mnemon_mirror:synchronously(fun() -> value(transaction(Fun, Args, Retries)) end);
 run(Kind, _Fun, _Args) ->
     {aborted, {bad_type, Kind}}.
 

@@ -61,11 +61,12 @@ is_running() -> whereis(?MODULE) =/= undefined.
 -spec check_running() -> true.
 check_running() -> is_running() orelse mnemon:abort({node_not_running, node()}).
 
-%% Those of the nodes on which the client runs.
+%% Those of the nodes on which the client runs. A connected node that is slow to reply counts.
 -spec running_on([node()]) -> [node()].
 running_on(Nodes) ->
     Replies = erpc:multicall(Nodes, ?MODULE, is_running, [], ?ASK_MS),
-    [Node || {Node, {ok, true}} <- lists:zip(Nodes, Replies)].
+    [Node || {Node, Reply} <- lists:zip(Nodes, Replies),
+             Reply =:= {ok, true} orelse Reply =:= {error, {erpc, timeout}} andalso lists:member(Node, nodes())].
 
 -spec start(application:start_type(), term()) -> {ok, pid()}.
 start(_Type, _Args) ->
@@ -82,7 +83,10 @@ init(client) ->
     _ = [ets:new(Name, [named_table, public, Type, {read_concurrency, true}, {write_concurrency, auto}])
          || {Name, Type} <- [{mnemon_cache, set}, {mnemon_commit, set}, {mnemon_mirror, set}, {mnemon_locks, bag}]],
     mnemon_commit:choose_client_id(),
-    {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}}, supervisor(mirrors, mnemon_mirrors)]}};
+    {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}},
+                #{id => members, start => {mnemon_members, start_link, []}},
+                #{id => volatile, start => {mnemon_volatile, start_link, []}, restart => temporary},
+                supervisor(mirrors, mnemon_mirrors)]}};
 init(mirrors) ->
     {ok, {#{}, [#{id => {start}, start => {mnemon_mirror, start_all, []}, restart => temporary}]}}.
 

@@ -1,7 +1,7 @@
 %% The cluster's members, and the mapping between their Erlang names and their Mnemon names.
 -module(mnemon_cluster).
 
--export([members/1, candidates/0, is_member/1, is_standalone/0, replicates_by_default/0, to_member/1, to_node/1]).
+-export([members/1, candidates/0, is_member/1, is_standalone/0, copies/0, to_member/1, to_node/1]).
 
 %% All Mnemon nodes, or those that run.
 -spec members(nodes | running) -> [node()].
@@ -18,15 +18,15 @@ runs(Name) ->
     lists:member(Node, mnemon_rpc:configured()) andalso not mnemon_rpc:is_suspected(Node) andalso
         mnemon_rpc:check(Node).
 
-%% The names of the members that run, in the order in which requests go to them, and those of the others.
--spec candidates() -> {[binary() | nil], [binary()]}.
+%% The names of the members that run, in the order in which requests go to them.
+-spec candidates() -> [binary() | nil].
 candidates() ->
     case view() of
         #{name := nil} ->
-            {[nil], []};
-        #{nodes := All, running := Running} ->
+            [nil];
+        #{running := Running} ->
             Preferred = [to_member(Node) || Node <- mnemon_rpc:configured()],
-            {[Name || Name <- lists:uniq(Preferred ++ Running), lists:member(Name, Running)], All -- Running}
+            [Name || Name <- lists:uniq(Preferred ++ Running), lists:member(Name, Running)]
     end.
 
 %% Whether this is a Mnemon node. Any other node is an application node.
@@ -41,10 +41,15 @@ is_member(Node) ->
 -spec is_standalone() -> boolean().
 is_standalone() -> map_get(name, view()) =:= nil.
 
-%% Whether the cluster replicates a table that names no nodes. A node that is starting does not know its default, and
-%% refuses to create such a table.
--spec replicates_by_default() -> boolean().
-replicates_by_default() -> maps:get(default_copies, view(), <<"local">>) =/= <<"local">>.
+%% The option of create_table that replicates a table if the cluster's default does not. A node that is starting does
+%% not know its default, and refuses to create such a table.
+-spec copies() -> #{copies => all | pos_integer()}.
+copies() ->
+    case view() of
+        #{name := Name, default_copies := <<"local">>, nodes := All} when Name =/= nil, length(All) > 3 -> #{copies => 3};
+        #{name := Name, default_copies := <<"local">>} when Name =/= nil -> #{copies => all};
+        _ -> #{}
+    end.
 
 %% Asks the node for its name. If it is unreachable, assumes the part before the `@'.
 -spec to_member(node()) -> binary().

@@ -11,12 +11,8 @@
 
 %% Starts the subscription, and returns the body of the process that serves it.
 -spec open(term(), pid()) -> fun(() -> term()).
-open(activity, _Pid) ->
+open(Topic, _Pid) when Topic =:= activity; Topic =:= system ->
     fun() -> timer:sleep(infinity) end;
-open(system, Pid) ->
-    watch(fun running_nodes/1, fun(Verb, Node) ->
-        Pid ! {mnesia_system_event, {case Verb of write -> mnesia_up; delete -> mnesia_down end, Node}}
-    end);
 open({table, schema, Detail}, Pid) ->
     watch(fun(Before) -> try mnemon_table:names() catch exit:{aborted, _} -> Before end end, fun(Verb, Tab) ->
         Options = try mnemon_backup:options(mnemon_table:describe(Tab)) catch exit:{aborted, _} -> [{name, Tab}] end,
@@ -40,12 +36,6 @@ watch(List, Report, Before) ->
     _ = [Report(delete, Element) || Element <- Before -- Now],
     _ = [Report(write, Element) || Element <- Now -- Before],
     watch(List, Report, Now).
-
-%% The application nodes are checked even while the cluster cannot list them.
-running_nodes(Before) ->
-    Applications = try mnemon_nodes:all() catch exit:{aborted, _} -> Before -- mnemon_rpc:configured() end,
-    Members = try mnemon_cluster:members(running) catch exit:{aborted, _} -> [] end,
-    mnemon_app:running_on(Applications -- [node()]) ++ Members.
 
 -spec subscribe(mnemon_table:definition()) -> session().
 subscribe(#{name := Tab, wire := Wire}) ->

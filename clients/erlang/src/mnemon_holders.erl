@@ -1,7 +1,7 @@
 %% The copies that application nodes have asked for. An application node that has one is a holder of the table.
 %%
-%% Holders store nothing. They are listed in the table's annotation, and the cluster keeps at least as many replicas
-%% as there are holders, on disk if any of them asked for that. `has_members' is true if the table was also placed
+%% Holders store nothing. They are listed in the table's annotation, and the cluster keeps three replicas for them,
+%% or one on each of fewer nodes, on disk if any holder asked for that. `has_members' is true if the table was also placed
 %% on Mnemon nodes by name, or was created through another interface.
 %%
 %% Invariants: the replicas exist before a holder is listed, and no change of a holder removes a replica or
@@ -16,6 +16,7 @@
 -type holders() :: #{node() => mnemon:storage_type()}.
 -type replica() :: {binary() | nil, ram | disc | disc_only}.
 
+-define(REPLICAS, 3).
 -define(ATTEMPTS, 50).
 -define(PAUSE_MS, 100).
 
@@ -27,16 +28,20 @@ place(Tab, Holders, Named) ->
     admit(Tab, Holders),
     Storage = storage(Holders),
     [{Name, at_least(Storage, Own)} || {Name, Own} <- Named] ++
-        [{Name, Storage} || Name <- choose(map_size(Holders), Named)].
+        [{Name, Storage} || Name <- choose(Named)].
 
 -spec add(atom(), node(), mnemon:storage_type()) -> ok.
 add(Tab, Node, Type) ->
     _ = mnemon_options:storage(Type),
     admit(Tab, #{Node => Type}),
-    update(Tab, fun(#{holders := Holders} = Def) ->
+    Add = fun(#{holders := Holders} = Def) ->
         is_map_key(Node, Holders) andalso mnemon:abort({already_exists, Tab, Node}),
         provide(Def#{holders := Holders#{Node => Type}})
-    end).
+    end,
+    case Node =:= node() of
+        true -> mnemon_volatile:join(Tab, fun() -> update(Tab, Add) end);
+        false -> update(Tab, Add)
+    end.
 
 %% A node without a copy becomes a holder if it reads the replicas of Mnemon nodes as its own.
 -spec change_type(atom(), node(), mnemon:storage_type()) -> ok.
@@ -67,11 +72,11 @@ add_members(Tab) -> update(Tab, fun(Def) -> (check_open(Def))#{has_members := tr
 %% Aborts unless these replicas would be enough for the table's holders.
 -spec check_replicas(mnemon_table:definition(), [replica()]) -> true.
 check_replicas(#{name := Tab, holders := Holders, replicas := Current}, Replicas) ->
-    Needs = fun(Types) -> length([Type || Type <- maps:values(Holders), lists:member(Type, Types)]) end,
+    Needs = fun(Types) -> case Types of [] -> 0; _ -> ?REPLICAS end end,
     Counts = fun(Of) -> {length(Of), length([Own || {_, Own} <- Of, Own =/= ram])} end,
     {{All, OnDisk}, {AllBefore, OnDiskBefore}} = {Counts(Replicas), Counts(Current)},
-    All >= min(AllBefore, map_size(Holders)) andalso
-        OnDisk >= min(OnDiskBefore, Needs([disc_copies, disc_only_copies])) orelse
+    All >= min(AllBefore, Needs(maps:values(Holders))) andalso
+        OnDisk >= min(OnDiskBefore, Needs([Type || Type <- maps:values(Holders), Type =/= ram_copies])) orelse
         mnemon:abort({active, Tab, maps:keys(Holders)}).
 
 %% Removes these nodes from the holders of all tables.
@@ -141,7 +146,7 @@ provide(#{name := Tab, wire := Wire, holders := Holders, has_members := HasMembe
     Wanted = fun(Own) when HasMembers; Storage =:= ram -> at_least(Storage, Own); (_) -> Storage end,
     _ = [request(Tab, {change_table_copy_type, Wire, Name, Wanted(Own)})
          || {Name, Own} <- Replicas, Wanted(Own) =/= Own],
-    _ = [request(Tab, {add_table_copy, Wire, Name, Storage}) || Name <- choose(map_size(Holders), Replicas)],
+    _ = [request(Tab, {add_table_copy, Wire, Name, Storage}) || Name <- choose(Replicas)],
     Def.
 
 %% The storage of the replicas that these holders need.
@@ -155,10 +160,7 @@ storage(Holders) ->
 at_least(Storage, ram) -> Storage;
 at_least(_Storage, Own) -> Own.
 
-%% The members that must get a replica for the table to have Count of them, or one on each member.
-choose(Count, Replicas) ->
-    {Running, Stopped} = mnemon_cluster:candidates(),
+%% The running members that must get a replica for the table to have enough.
+choose(Replicas) ->
     Taken = [Name || {Name, _} <- Replicas],
-    Chosen = lists:sublist((Running ++ Stopped) -- Taken, max(0, Count - length(Taken))),
-    _ = [mnemon:abort({not_active, schema, mnemon_cluster:to_node(Name)}) || Name <- Chosen -- Running],
-    Chosen.
+    lists:sublist(mnemon_cluster:candidates() -- Taken, max(0, ?REPLICAS - length(Taken))).

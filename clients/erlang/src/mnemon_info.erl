@@ -14,6 +14,12 @@ table(schema, Item) ->
     mnemon_app:is_running() orelse mnemon:abort({no_exists, schema, Item}),
     item(schema(), Item);
 table(Tab, Item) ->
+    case Item =:= size andalso mnemon_mirror:read(Tab, fun(Mirror) -> ets:info(Mirror, size) end) of
+        {ok, Size} when is_integer(Size) -> Size;
+        _ -> stored(Tab, Item)
+    end.
+
+stored(Tab, Item) ->
     try mnemon_table:fetch(Tab) of
         Def -> item(Def, Item)
     catch
@@ -28,7 +34,7 @@ schema() ->
     (mnemon_table:defaults(schema))#{
         type => set, attributes => [table, cstruct], arity => 3, index => [], access_mode => read_write,
         load_order => 0, memory_bytes => 0, size => length(mnemon_table:names()) + 1, schema_version => 0,
-        replicas => Members, holders := maps:merge(#{node() => ram_copies}, mnemon_nodes:types())
+        replicas => Members, has_members := false, holders := maps:merge(#{node() => ram_copies}, mnemon_nodes:types())
     }.
 
 missing(_Tab, Item) when Item =:= size; Item =:= memory -> 0;
@@ -39,8 +45,8 @@ item(Def, all) -> [{Item, item(Def, Item)} || Item <- ?ITEMS];
 item(Def, Type) when Type =:= ram_copies; Type =:= disc_copies; Type =:= disc_only_copies ->
     [Node || {Node, Stored} <- copies(Def), Stored =:= Type];
 item(Def, all_nodes) -> [Node || {Node, _} <- copies(Def)];
-item(#{holders := Holders} = Def, where_to_commit) ->
-    Running = mnemon_cluster:members(running) ++ mnemon_app:running_on(maps:keys(Holders)),
+item(Def, where_to_commit) ->
+    Running = mnemon_cluster:members(running) ++ mnemon_members:running(),
     [Copy || {Node, _} = Copy <- copies(Def), lists:member(Node, Running)];
 item(Def, Item) when Item =:= active_replicas; Item =:= where_to_write ->
     [Node || {Node, _} <- item(Def, where_to_commit)];
@@ -49,7 +55,7 @@ item(#{holders := Holders} = Def, Item) when Item =:= where_to_read; Item =:= lo
     case [Node || {Node, _} <- replicas(Def), lists:member(Node, Running)] of
         [] -> nowhere;
         [_ | _] when is_map_key(node(), Holders) -> node();
-        Members -> hd(mnemon_app:running_on(maps:keys(Holders)) ++ Members)
+        Members -> hd([Node || Node <- mnemon_members:running(), is_map_key(Node, Holders)] ++ Members)
     end;
 item(Def, storage_type) -> storage_type(Def, node());
 item(#{record_name := Name, arity := Arity}, wild_pattern) -> erlang:make_tuple(Arity, '_', [{1, Name}]);

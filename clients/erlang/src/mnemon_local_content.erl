@@ -2,7 +2,7 @@
 %% application node are in a content table, which that node creates on first use and is the only holder of.
 -module(mnemon_local_content).
 
--export([resolve/1, tables/1, drop/2, is_content/1]).
+-export([resolve/1, tables/1, available/0, drop/2, is_content/1]).
 
 -define(PREFIX, "local_content.").
 
@@ -36,6 +36,12 @@ tables(#{local_content := true} = Def) ->
 tables(_Def) ->
     [].
 
+%% The definitions of this node's content tables, except those that cannot be read at present.
+-spec available() -> [mnemon_table:definition()].
+available() ->
+    Own = [Name || Name <- mnemon_table:wire_names(), is_content(Name), lists:suffix(suffix(node()), atom_to_list(Name))],
+    lists:flatmap(fun(Name) -> try [mnemon_table:describe(Name)] catch exit:{aborted, _} -> [] end end, Own).
+
 %% Drops the content of these nodes, or of all.
 -spec drop(mnemon_table:definition(), [node()] | all) -> ok.
 drop(Def, Nodes) ->
@@ -46,7 +52,9 @@ drop(Def, Nodes) ->
 -spec is_content(atom()) -> boolean().
 is_content(Name) -> lists:prefix(?PREFIX, atom_to_list(Name)).
 
-name(Def, Node) -> list_to_atom(prefix(Def) ++ binary_to_list(mnemon_names:hash(atom_to_binary(Node)))).
+name(Def, Node) -> list_to_atom(prefix(Def) ++ suffix(Node)).
+
+suffix(Node) -> binary_to_list(mnemon_names:hash(atom_to_binary(Node))).
 
 %% The cookie keeps a new table from inheriting the content of a dropped one.
 prefix(#{cookie := {{Time, Unique, _}, _}}) -> lists:concat([?PREFIX, Time, ".", abs(Unique), "."]).

@@ -4,7 +4,7 @@
 %% while it may be outdated. Any failure to read a mirror sends the read to the cluster.
 -module(mnemon_mirror).
 
--export([lookup/2, read/2, index_read/3, refresh/2, follow/1, await/2, reload/1, start_all/0]).
+-export([lookup/2, read/2, index_read/3, refresh/2, synchronously/1, follow/1, await/2, reload/1, start_all/0]).
 
 -define(RETRY_MS, 1000).
 
@@ -36,11 +36,26 @@ index_read(Tab, Pos, Value) ->
         [Record || Key <- Keys, Record <- ets:lookup(Mirror, Key)]
     end).
 
-%% Returns once the mirror shows this node's writes of these keys, or is known to be outdated.
+%% Returns once the mirror shows this node's writes of these keys, or is known to be outdated. Inside synchronously/1, that
+%% also holds for the mirrors of the other running nodes.
 -spec refresh(atom(), [term()]) -> ok.
 refresh(Tab, Keys) ->
+    Others = [erpc:send_request(Node, ?MODULE, refresh, [Tab, Keys]) || get(?MODULE) =:= sync, Node <- other_holders(Tab)],
     _ = [catch gen_server:call(Pid, {refresh, Keys}, infinity) || {_, Pid, _, _, _} <- rows(Tab)],
+    _ = [try erpc:receive_response(Request) catch error:{erpc, noconnection} -> ok end || Request <- Others],
     ok.
+
+%% The write has taken effect, so this must not fail.
+other_holders(Tab) ->
+    Others = mnemon_members:running() -- [node()],
+    try [Node || Node <- Others, is_map_key(Node, map_get(holders, mnemon_table:lookup(Tab)))]
+    catch exit:{aborted, _} -> Others
+    end.
+
+-spec synchronously(fun(() -> Result)) -> Result.
+synchronously(Fun) ->
+    Outer = put(?MODULE, sync),
+    try Fun() after Outer =:= undefined andalso erase(?MODULE) end.
 
 %% Starts, reloads or stops the mirror of a table, given its current definition.
 -spec follow(mnemon_table:definition()) -> ok.

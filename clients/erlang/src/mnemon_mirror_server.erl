@@ -127,6 +127,8 @@ start_feed(#{name := Tab} = Def, Delay) ->
     spawn_link(fun() ->
         timer:sleep(Delay),
         try
+            %% The other nodes must know this one before its mirror is current, so that their synchronous writes wait for it.
+            _ = mnemon_members:running(),
             _ = mnemon_table:lookup(Tab),
             Session = mnemon_feed:subscribe(Def),
             gen_server:cast(Server, {subscribed, self()}),

@@ -116,4 +116,6 @@ change_type(Node, _Old, ram_copies) ->
 change_type(Node, _Old, Type) ->
     mnemon_holders:admit(schema, #{Node => Type}).
 
-put_node(Node, Type) -> ok = mnemon_rpc:value(schema, mnemon_rpc:call(read, {put_application_node, Node, Type})).
+put_node(Node, Type) ->
+    ok = mnemon_rpc:value(schema, mnemon_rpc:call(read, {put_application_node, Node, Type})),
+    mnemon_members:announce().

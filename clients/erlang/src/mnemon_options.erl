@@ -1,7 +1,7 @@
 %% Validates the options of create_table, and translates them for the node.
 -module(mnemon_options).
 
--export([translate/2, check/2, storage/1]).
+-export([translate/2, own_copy/1, check/2, storage/1]).
 
 -define(TYPES, [ram_copies, disc_copies, disc_only_copies]).
 -define(FORWARDED, [type, access_mode, load_order, copies, storage, durability, consistency, ttl_ms, max_entries,
@@ -23,6 +23,14 @@ translate(Tab, Options) when is_list(Options) ->
     });
 translate(Tab, Options) ->
     mnemon:abort({badarg, Tab, Options}).
+
+%% The type of the copy that valid options ask for on this node.
+-spec own_copy(list()) -> mnemon:storage_type() | none.
+own_copy(Options) ->
+    case maps:from_list(Options) of
+        #{frag_properties := [_ | _]} -> none;
+        Def -> hd([Type || {Type, Node} <- wanted_copies(Def), Node =:= node()] ++ [none])
+    end.
 
 -spec storage(term()) -> ram | disc | disc_only.
 storage(ram_copies) -> ram;
@@ -70,13 +78,18 @@ index(Tab, #{attributes := Attributes} = Def, Attribute) ->
 copies(Tab, #{frag_properties := [_ | _] = Properties}) ->
     mnemon_fragments:placement(Tab, Properties);
 copies(Tab, Def) ->
-    case [{Type, Node} || Type <- ?TYPES, Node <- maps:get(Type, Def, [])] of
-        [] when is_map_key(copies, Def); is_map_key(storage, Def) -> {#{}, #{}};
-        [] -> placement(Tab, [{ram_copies, node()}]);
+    case wanted_copies(Def) of
+        [] -> {#{}, #{}};
         Copies when is_map_key(copies, Def) ->
             {Options, Holders} = placement(Tab, Copies),
-            {Options, Holders#{has_members := true}};
+            {maps:remove(copies, Options), Holders#{has_members := true}};
         Copies -> placement(Tab, Copies)
+    end.
+
+wanted_copies(Def) ->
+    case [{Type, Node} || Type <- ?TYPES, Node <- maps:get(Type, Def, [])] of
+        [] when not is_map_key(copies, Def), not is_map_key(storage, Def) -> [{ram_copies, node()}];
+        Copies -> Copies
     end.
 
 placement(Tab, Copies) ->
@@ -85,14 +98,14 @@ placement(Tab, Copies) ->
     Holders = maps:from_list([{Node, Type} || {Type, Node} <- Held]),
     length(lists:ukeysort(1, Named)) + map_size(Holders) =:= length(Named) + length(Held) orelse
         mnemon:abort({combine_error, Tab, [Node || {_, Node} <- Copies]}),
-    Options = case Named =:= [] andalso mnemon_cluster:replicates_by_default() of
-        true ->
+    Options = case Named of
+        [] ->
             mnemon_holders:admit(Tab, Holders),
-            #{storage => mnemon_holders:storage(Holders)};
-        false ->
+            (mnemon_cluster:copies())#{storage => mnemon_holders:storage(Holders)};
+        _ ->
             by_name(mnemon_holders:place(Tab, Holders, Named), Named)
     end,
-    {Options, #{holders => Holders, has_members => Named =/= []}}.
+    {Options, #{holders => Holders, has_members => Named =/= [], is_volatile => true}}.
 
 -spec by_name([mnemon_holders:replica()], [mnemon_holders:replica()]) -> map().
 by_name(Replicas, Named) ->

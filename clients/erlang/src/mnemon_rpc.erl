@@ -166,7 +166,8 @@ check(Node) ->
 %% Whether a Mnemon node replies and is in a majority.
 -spec is_usable(node()) -> boolean().
 is_usable(Node) ->
-    case rpc:call(Node, mnemon, system_info, [], ?PROBE_MS) of
+    %% On an application node, system_info/0 would print a report.
+    case (lists:member(Node, configured()) orelse responds(Node)) andalso rpc:call(Node, mnemon, system_info, [], ?PROBE_MS) of
         {ok, View} -> has_majority(View);
         {error, {no_permission, _}} -> true;
         _ -> false

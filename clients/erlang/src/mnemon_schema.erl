@@ -14,8 +14,10 @@ change(Tab, Change, Attempts) ->
     try
         mnemon_app:check_running(),
         mnemon_activity:is_transaction() andalso mnemon:abort(nested_transaction),
+        mnemon_volatile:await(),
         case {Change, run(Tab, Change)} of
-            {{create, _}, {error, {already_exists, _}}} ->
+            {{create, Options}, {error, {already_exists, _}}} ->
+                hold(Tab, mnemon_options:own_copy(Options)),
                 {aborted, {already_exists, Tab}};
             {_, {error, {Reason, _}}} when Attempts > 1, Reason =:= conflict orelse Reason =:= transforming ->
                 timer:sleep(erlang:phash2(make_ref(), ?WAIT_STEP_MS)),
@@ -28,6 +30,17 @@ change(Tab, Change, Attempts) ->
         end
     catch
         exit:{aborted, _} = Aborted -> Aborted
+    end.
+
+%% In Mnesia, a node that has not joined the table's creator would now have a copy of its own.
+hold(_Tab, none) ->
+    ok;
+hold(Tab, Type) ->
+    try
+        is_map_key(node(), map_get(holders, mnemon_table:describe(Tab))) orelse
+            begin mnemon_holders:add(Tab, node(), Type), announce(Tab) end
+    catch
+        exit:{aborted, {already_exists, Tab, _}} -> ok
     end.
 
 %% The connected application nodes would otherwise use their cached definitions and mirrors for another second.

@@ -31,8 +31,8 @@ info(Item) ->
     item(Item).
 
 item(is_running) -> case mnemon_app:is_running() of true -> yes; false -> no end;
-item(db_nodes) -> mnemon_nodes:all() ++ mnemon_cluster:members(nodes);
-item(running_db_nodes) -> mnemon_app:running_on(mnemon_nodes:all()) ++ mnemon_cluster:members(running);
+item(db_nodes) -> mnemon_members:all();
+item(running_db_nodes) -> mnemon_members:running();
 item(use_dir) -> maps:get(node(), mnemon_nodes:types(), none) =:= disc_copies;
 %% Programs create this directory before they start. Nothing is stored in it.
 item(directory) ->

@@ -13,7 +13,7 @@
 
 -define(CACHE_MS, 1000).
 -define(ANNOTATED, [record_name, user_properties, holders, has_members, is_dropping, names, cookie, local_content,
-                    frag_properties, transformations, foreign_annotation]).
+                    frag_properties, transformations, foreign_annotation, is_volatile]).
 
 %% The definition for an access to the table's records.
 -spec lookup(atom()) -> definition().
@@ -44,6 +44,7 @@ require(Tab, Test, Reason) ->
 -spec fetch(term()) -> definition().
 fetch(Tab) ->
     mnemon_app:check_running(),
+    mnemon_volatile:await(),
     Def = mnemon_local_content:resolve(describe(Tab)),
     ets:insert(mnemon_cache, {{table, Tab}, erlang:monotonic_time(millisecond) + ?CACHE_MS, Def}),
     mnemon_mirror:follow(Def),

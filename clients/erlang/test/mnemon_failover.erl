@@ -11,7 +11,6 @@ main([OsPid | Names]) ->
     [First | Others] = Nodes = [list_to_atom(Name) || Name <- Names],
     ok = mnemon:start([{nodes, Nodes}]),
     {atomic, ok} = mnemon:create_table(f, [{disc_copies, Others}]),
-    {ok, _} = mnemon:subscribe(system),
     {ok, _} = mnemon:subscribe({table, f}),
     1 = mnemon:dirty_update_counter(f, n, 1),
     expect({f, n, 1}),
@@ -19,7 +18,7 @@ main([OsPid | Names]) ->
     _ = mnemon_table:fetch(f),
     "" = os:cmd("kill -STOP " ++ OsPid),
     try while_frozen('Elixir.Mnemon', Nodes) after os:cmd("kill -CONT " ++ OsPid) end,
-    expect({mnesia_up, First}),
+    mnemon_suite:eventually(fun() -> mnemon_rpc:is_usable(First) end),
     %% The first node now runs the commit that it had received, which has been withdrawn.
     {ok, [{f, committed, 2}]} = element(2, mnemon_rpc:call([First], read, {read, f, committed})),
     halt(0).
@@ -37,7 +36,7 @@ while_frozen(Elixir, [First | _] = Nodes) ->
     %% A write fails if it is sent to the frozen node. The sums show that no write was sent twice.
     {ok, 2} = Elixir:update_counter(Nodes, f, n, 1),
     {atomic, ok} = mnemon:transaction(fun() -> [{f, n, 2}] = mnemon:read(f, n), mnemon:write({f, n, 3}) end),
-    lists:foreach(fun expect/1, [{mnesia_down, First}, {mnesia_overload, {lagged, f}}, {f, n, 3}]).
+    lists:foreach(fun expect/1, [{mnesia_overload, {lagged, f}}, {f, n, 3}]).
 
 expect(Event) ->
     receive

@@ -7,6 +7,8 @@
 tests(Apps, Members) ->
     [{holders, fun() -> mnemon_suite:same(holders, holders(mnesia, Apps), holders(mnemon, Apps)) end},
      {local_content, fun() -> mnemon_suite:same(local, local_content(mnesia, Apps), local_content(mnemon, Apps)) end},
+     {second_creator, fun() -> second_creator(Apps) end},
+     {kept_tables, fun() -> kept_tables(Apps) end},
      {late_drop, fun late_drop/0},
      {concurrent_joins, fun() -> concurrent_joins(Apps) end},
      {join_during_transformation, fun() -> join_during_transformation(Apps) end},
@@ -53,6 +55,29 @@ join_during_transformation([A, B, _]) ->
     {atomic, ok} = mnemon:transform_table(x, Join, [key, renamed]),
     {atomic, ok} = erpc:receive_response(erase(join)),
     [] = [A, B] -- mnemon:table_info(x, ram_copies).
+
+second_creator([A, B, _]) ->
+    {atomic, ok} = mnemon:create_table(twice, []),
+    ok = mnemon:dirty_write({twice, 1, kept}),
+    {aborted, {already_exists, twice}} = erpc:call(B, mnemon, create_table, [twice, []]),
+    {atomic, ok} = mnemon:del_table_copy(twice, A),
+    [{twice, 1, kept}] = mnemon:dirty_read(twice, 1).
+
+%% A restart empties a table only with proof that its other holders have ended, and only if this version has created it.
+kept_tables([_, B, _]) ->
+    Changes = [{ended, fun(#{holders := Holders} = Def) -> Def#{holders := Holders#{'gone@127.0.0.1' => ram_copies}} end},
+               {silent, fun(#{holders := Holders} = Def) -> Def#{holders := Holders#{'silent@127.0.0.2' => ram_copies}} end},
+               {earlier, fun(Def) -> maps:remove(is_volatile, Def) end},
+               {placed, fun(Def) -> Def#{has_members := true} end}],
+    _ = [begin
+         {atomic, ok} = mnemon:create_table(Tab, [{ram_copies, [B]}]),
+         ok = mnemon:dirty_write({Tab, 1, 1}),
+         mnemon_holders:update(Tab, Change)
+     end || {Tab, Change} <- Changes],
+    stopped = erpc:call(B, mnemon, stop, []),
+    ok = erpc:call(B, mnemon, start, []),
+    [0, 1, 1, 1] = [erpc:call(B, mnemon, table_info, [Tab, size]) || {Tab, _} <- Changes],
+    [{atomic, ok} = mnemon:delete_table(Tab) || {Tab, _} <- Changes].
 
 %% A drop that was delayed must not hit the next table of that name.
 late_drop() ->

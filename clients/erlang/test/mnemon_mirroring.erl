@@ -17,6 +17,7 @@ mirror(Other, [First, Second, _]) ->
     {atomic, ok} = mnemon:add_table_copy(m, node(), ram_copies),
     [{m, before, 0}] = ets:tab2list(m),
     own_writes(),
+    synchronous_writes(Other),
     ok = erpc:call(Other, mnemon, dirty_delete, [m, before]),
     mnemon_suite:eventually(fun() -> ets:tab2list(m) =:= [{m, count, 100}] end),
     %% No application node announces these changes.
@@ -28,6 +29,13 @@ mirror(Other, [First, Second, _]) ->
     {atomic, ok} = mnemon:del_table_copy(m, node()),
     mnemon_suite:eventually(fun() -> ets:whereis(m) =:= undefined end),
     [{m, later, 1, new}] = mnemon:dirty_read(m, later).
+
+synchronous_writes(Other) ->
+    Write = fun(Kind, N) ->
+        ok = erpc:call(Other, mnemon, activity, [Kind, fun() -> mnemon:write({m, before, N}) end]),
+        [{m, before, N}] = ets:lookup(m, before)
+    end,
+    [Write(Kind, N) || N <- lists:seq(1, 5), Kind <- [sync_dirty, sync_transaction]].
 
 %% Each writer sees at least its own increment.
 own_writes() ->

@@ -150,7 +150,7 @@ replicas(Db, [A, B, C] = Nodes) ->
         lists:member(Result, [ok, {atomic, ok}]) orelse error({Call, Result}),
         {Db:dirty_read(r, 1), [Numbers(Db:table_info(r, Type)) || Type <- [ram_copies, disc_copies]]}
     end,
-    [Numbers(Db:system_info(Item)) || Item <- [db_nodes, running_db_nodes]] ++ [Change(Call) || Call <- [
+    [Change(Call) || Call <- [
         {create_table, r, [{disc_copies, [A]}]}, {dirty_write, {r, 1, 2}}, {add_table_copy, r, B, ram_copies},
         {change_table_copy_type, r, B, disc_copies}, {move_table_copy, r, B, C}, {del_table_copy, r, A}
     ]].

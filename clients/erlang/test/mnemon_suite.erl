@@ -7,7 +7,7 @@
 -export([main/1, same/3, eventually/1]).
 
 -define(MODULES, [mnemon_scenarios, mnemon_locking, mnemon_bulk, mnemon_files, mnemon_mirroring, mnemon_joining,
-                  mnemon_lifecycles]).
+                  mnemon_lifecycles, mnemon_membership]).
 
 -spec main([string()]) -> no_return().
 main([Seed, Programs | Names]) ->
