@@ -37,7 +37,7 @@ resume() ->
 
 -spec suspend() -> ok.
 suspend() ->
-    _ = whereis(?ROOT) =/= undefined andalso supervisor:terminate_child(?ROOT, client),
+    _ = whereis(?ROOT) =/= undefined andalso {supervisor:terminate_child(?ROOT, client), mnemon_volatile:reset()},
     ok.
 
 %% Makes the settings available. A program need not have a resource file for the application mnemon.
@@ -78,6 +78,7 @@ stop(_State) -> ok.
 
 -spec init(root | client | mirrors) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(root) ->
+    _ = mnemon_volatile:create_flag(),
     {ok, {#{}, [supervisor(client, ?MODULE)]}};
 init(client) ->
     _ = [ets:new(Name, [named_table, public, Type, {read_concurrency, true}, {write_concurrency, auto}])
@@ -85,7 +86,7 @@ init(client) ->
     mnemon_commit:choose_client_id(),
     {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}},
                 #{id => members, start => {mnemon_members, start_link, []}},
-                #{id => volatile, start => {mnemon_volatile, start_link, []}, restart => temporary},
+                #{id => volatile, start => {mnemon_volatile, start_link, []}},
                 supervisor(mirrors, mnemon_mirrors)]}};
 init(mirrors) ->
     {ok, {#{}, [#{id => {start}, start => {mnemon_mirror, start_all, []}, restart => temporary}]}}.

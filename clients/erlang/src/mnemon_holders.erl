@@ -53,6 +53,8 @@ change_type(Tab, Node, Type) ->
             Type -> mnemon:abort({already_exists, Tab, Node, Type});
             _ ->
                 admit(Tab, #{Node => Type}),
+                _ = [update(Content, fun(Of) -> provide(Of#{holders := #{Node => Type}}) end)
+                     || Content <- mnemon_local_content:tables(Def, Node)],
                 provide(Def#{holders := Holders#{Node => Type}})
         end
     end).

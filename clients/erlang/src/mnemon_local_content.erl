@@ -2,7 +2,7 @@
 %% application node are in a content table, which that node creates on first use and is the only holder of.
 -module(mnemon_local_content).
 
--export([resolve/1, tables/1, available/0, drop/2, is_content/1]).
+-export([resolve/1, tables/1, tables/2, available/0, drop/2, is_content/1]).
 
 -define(PREFIX, "local_content.").
 
@@ -35,6 +35,10 @@ tables(#{local_content := true} = Def) ->
     [Name || Name <- mnemon_table:wire_names(), lists:prefix(prefix(Def), atom_to_list(Name))];
 tables(_Def) ->
     [].
+
+%% The name of one node's content table, if it exists.
+-spec tables(mnemon_table:definition(), node()) -> [atom()].
+tables(Def, Node) -> [Name || Name <- tables(Def), Name =:= name(Def, Node)].
 
 %% The definitions of this node's content tables, except those that cannot be read at present.
 -spec available() -> [mnemon_table:definition()].

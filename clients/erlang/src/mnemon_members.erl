@@ -5,7 +5,7 @@
 -module(mnemon_members).
 -behaviour(gen_server).
 
--export([start_link/0, all/0, running/0, announce/0, meet/2]).
+-export([start_link/0, all/0, running/0, clients/0, announce/0, meet/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -define(POLL_MS, 1000).
@@ -29,6 +29,11 @@ running() ->
     catch error:badarg -> mnemon_app:running_on(all())
     end.
 
+%% The other nodes on which the client runs, even if they are not listed yet.
+-spec clients() -> [node()].
+clients() ->
+    try _ = listed(), ets:select(?MODULE, [{{{client, '$1'}}, [], ['$1']}]) catch error:badarg -> [] end.
+
 %% Fails with badarg while the client is stopped.
 listed() ->
     _ = ets:member(?MODULE, is_announced) orelse announce(),
@@ -46,8 +51,9 @@ announce() ->
 %% Runs on the other nodes during announce/0.
 -spec meet(node(), pid() | undefined) -> ok.
 meet(Node, Client) ->
+    update({client, Node, Client}),
     _ = mnemon_app:is_running() andalso reload(),
-    update({client, Node, Client}).
+    ok.
 
 reload() ->
     ReadAt = erlang:unique_integer([monotonic]),
@@ -81,7 +87,9 @@ poll() ->
 
 -spec handle_call(term(), gen_server:from(), state()) -> {reply, ok, state()}.
 handle_call({listed, ReadAt, Nodes}, _From, Known) when ReadAt > Known ->
+    {Before, Clients} = {ets:lookup_element(?MODULE, listed, 2), ets:select(?MODULE, [{{{client, '$1'}}, [], ['$1']}])},
     ets:insert(?MODULE, {listed, Nodes}),
+    _ = [report(mnesia_up, Node) || Node <- Clients -- Before],
     {reply, ok, ReadAt};
 handle_call({client, Node, Client}, _From, State) when is_pid(Client) ->
     _ = ets:insert_new(?MODULE, {{client, Node}}) andalso {monitor(process, Client), report(mnesia_up, Node)},
@@ -98,9 +106,11 @@ handle_cast(_Request, State) -> {noreply, State}.
 -spec handle_info(term(), state()) -> {noreply, state()}.
 handle_info({'DOWN', _, process, Client, _}, State) ->
     ets:delete(?MODULE, {client, node(Client)}),
-    report(mnesia_down, node(Client)),
+    _ = report(mnesia_down, node(Client)),
     {noreply, State};
 handle_info(_Message, State) ->
     {noreply, State}.
 
-report(Event, Node) -> mnemon_events:notify(system, {mnesia_system_event, {Event, Node}}).
+report(Event, Node) ->
+    IsListed = lists:member(Node, ets:lookup_element(?MODULE, listed, 2)),
+    IsListed andalso mnemon_events:notify(system, {mnesia_system_event, {Event, Node}}).

@@ -40,17 +40,10 @@ index_read(Tab, Pos, Value) ->
 %% also holds for the mirrors of the other running nodes.
 -spec refresh(atom(), [term()]) -> ok.
 refresh(Tab, Keys) ->
-    Others = [erpc:send_request(Node, ?MODULE, refresh, [Tab, Keys]) || get(?MODULE) =:= sync, Node <- other_holders(Tab)],
+    Others = [erpc:send_request(Node, ?MODULE, refresh, [Tab, Keys]) || get(?MODULE) =:= sync, Node <- mnemon_members:clients()],
     _ = [catch gen_server:call(Pid, {refresh, Keys}, infinity) || {_, Pid, _, _, _} <- rows(Tab)],
     _ = [try erpc:receive_response(Request) catch error:{erpc, noconnection} -> ok end || Request <- Others],
     ok.
-
-%% The write has taken effect, so this must not fail.
-other_holders(Tab) ->
-    Others = mnemon_members:running() -- [node()],
-    try [Node || Node <- Others, is_map_key(Node, map_get(holders, mnemon_table:lookup(Tab)))]
-    catch exit:{aborted, _} -> Others
-    end.
 
 -spec synchronously(fun(() -> Result)) -> Result.
 synchronously(Fun) ->

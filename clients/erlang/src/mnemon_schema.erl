@@ -14,7 +14,7 @@ change(Tab, Change, Attempts) ->
     try
         mnemon_app:check_running(),
         mnemon_activity:is_transaction() andalso mnemon:abort(nested_transaction),
-        mnemon_volatile:await(),
+        mnemon_volatile:await(infinity),
         case {Change, run(Tab, Change)} of
             {{create, Options}, {error, {already_exists, _}}} ->
                 hold(Tab, mnemon_options:own_copy(Options)),
@@ -214,8 +214,9 @@ is_available(Tab) ->
     is_atom(Tab) orelse mnemon:abort({bad_type, Tab}),
     case mnemon_rpc:call(read, {first, mnemon_names:table(Tab)}) of
         {ok, _} ->
-            _ = catch mnemon_table:lookup(Tab),
-            mnemon_mirror:await(Tab, ?WAIT_STEP_MS);
+            IsChecked = try mnemon_volatile:await(?WAIT_STEP_MS) =:= ok catch exit:{aborted, _} -> false end,
+            _ = IsChecked andalso catch mnemon_table:lookup(Tab),
+            IsChecked andalso mnemon_mirror:await(Tab, ?WAIT_STEP_MS);
         {error, {no_permission, _} = Reason} -> mnemon:abort(Reason);
         {error, _} -> false
     end.

@@ -44,7 +44,7 @@ require(Tab, Test, Reason) ->
 -spec fetch(term()) -> definition().
 fetch(Tab) ->
     mnemon_app:check_running(),
-    mnemon_volatile:await(),
+    mnemon_volatile:await(infinity),
     Def = mnemon_local_content:resolve(describe(Tab)),
     ets:insert(mnemon_cache, {{table, Tab}, erlang:monotonic_time(millisecond) + ?CACHE_MS, Def}),
     mnemon_mirror:follow(Def),

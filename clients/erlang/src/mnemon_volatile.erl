@@ -1,53 +1,93 @@
 %% Empties a table that has only ram_copies once all its holders have ended, as Mnesia does. Programs keep pids there.
 %%
 %% A node checks its tables when its client starts, before it uses any, and a table when it becomes a holder. It has a
-%% lock on the reachable holders meanwhile, so that two nodes never decide together.
+%% lock on the reachable application nodes meanwhile, so that two nodes never decide together.
 %%
 %% Invariant: a table is emptied only with proof about every other holder. That holder has replied that its client is
-%% not in use, or the port mapper of its host has replied that no such node is running.
+%% not in use, or it is known neither to the port mapper of its host nor to any Mnemon node. In doubt, the records stay.
 -module(mnemon_volatile).
+-behaviour(gen_server).
 
--export([start_link/0, await/0, join/2, is_in_use/0]).
+-export([create_flag/0, reset/0, start_link/0, await/1, join/2, is_in_use/0]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -define(ASK_MS, 2000).
 -define(RETRY_MS, 1000).
+%% How long the client's start waits for the check.
+-define(START_MS, 10000).
 
--spec start_link() -> {ok, pid()}.
-start_link() -> {ok, spawn_link(fun check_when_reachable/0)}.
+%% The time at which the client's start has returned, at the latest.
+-type state() :: integer().
 
-check_when_reachable() -> try await() catch exit:{aborted, _} -> timer:sleep(?RETRY_MS), check_when_reachable() end.
+%% The flag outlasts a restart of the client by its supervisor, because the program's processes do.
+-spec create_flag() -> ets:table().
+create_flag() -> ets:new(?MODULE, [named_table, public, {read_concurrency, true}]).
+
+-spec reset() -> true.
+reset() -> ets:delete_all_objects(?MODULE).
+
+%% Whether this node's client has started, and has checked its tables.
+-spec is_in_use() -> boolean().
+is_in_use() -> try ets:member(?MODULE, is_in_use) catch error:badarg -> false end.
+
+-spec start_link() -> gen_server:start_ret().
+start_link() ->
+    Started = gen_server:start_link({local, ?MODULE}, ?MODULE, [], []),
+    _ = try await(?START_MS) catch exit:{aborted, _} -> ok end,
+    Started.
 
 %% Returns once this node has checked its tables.
--spec await() -> ok.
-await() ->
-    case is_in_use() of
+-spec await(timeout()) -> ok.
+await(Timeout) ->
+    Call = fun() ->
+        try gen_server:call(?MODULE, check, Timeout) catch exit:_ -> {aborted, {node_not_running, node()}} end
+    end,
+    case is_in_use() orelse Call() of
         true -> ok;
-        false -> check_all()
+        Aborted -> exit(Aborted)
     end.
 
-%% Whether this node's client runs, and has checked its tables.
--spec is_in_use() -> boolean().
-is_in_use() -> try ets:member(mnemon_cache, ?MODULE) catch error:badarg -> false end.
+-spec init([]) -> {ok, state()}.
+init([]) -> {ok, erlang:monotonic_time(millisecond) + ?START_MS}.
 
-check_all() ->
-    Cache = ets:whereis(mnemon_cache),
+-spec handle_call(check, gen_server:from(), state()) -> {reply, true, state()} | {reply, tuple(), state(), timeout()}.
+handle_call(check, _From, StartEnd) ->
+    try is_in_use() orelse check_all(StartEnd) of
+        true -> {reply, true, StartEnd}
+    catch
+        exit:{aborted, _} = Aborted -> {reply, Aborted, min(StartEnd, erlang:monotonic_time(millisecond)), ?RETRY_MS}
+    end.
+
+-spec handle_cast(term(), state()) -> {noreply, state(), timeout()}.
+handle_cast(_Request, State) -> {noreply, State, ?RETRY_MS}.
+
+-spec handle_info(term(), state()) -> {noreply, state()} | {noreply, state(), timeout()}.
+handle_info(_Message, StartEnd) ->
+    try is_in_use() orelse check_all(StartEnd) of
+        true -> {noreply, StartEnd}
+    catch
+        exit:{aborted, _} -> {noreply, StartEnd, ?RETRY_MS}
+    end.
+
+check_all(StartEnd) ->
     Defs = mnemon_table:available() ++ mnemon_local_content:available(),
     Own = [Def || #{holders := Holders} = Def <- Defs, is_map_key(node(), Holders), is_volatile(Def)],
     exclusively(Own, fun() ->
-        _ = is_in_use() orelse empty_abandoned(Own),
-        %% The client may have stopped meanwhile.
-        _ = try ets:insert(Cache, {?MODULE}) catch error:badarg -> mnemon:abort({node_not_running, node()}) end,
-        ok
+        %% Once the start has returned, another holder may end and count on this one.
+        IsLate = erlang:monotonic_time(millisecond) >= StartEnd,
+        empty_abandoned([Def || Def <- current(Own), not IsLate orelse other_holders([Def]) =:= []]),
+        ets:insert(?MODULE, {is_in_use})
     end).
 
 %% Runs the function that lists this node as a holder of the table.
 -spec join(atom(), fun(() -> Result)) -> Result.
 join(Tab, List) ->
-    #{holders := Holders} = Def = mnemon_table:describe(Tab),
-    case is_volatile(Def) andalso not is_map_key(node(), Holders) of
-        true -> exclusively([Def], fun() -> empty_abandoned([Def]), List() end);
-        false -> List()
-    end.
+    Defs = lists:filter(fun is_volatile/1, [mnemon_table:describe(Tab)]),
+    exclusively(Defs, fun() ->
+        IsNew = fun(#{holders := Holders}) -> not is_map_key(node(), Holders) end,
+        empty_abandoned([Def || Def <- current(Defs), IsNew(Def), not ets:member(mnemon_cache, {table, Tab})]),
+        List()
+    end).
 
 is_volatile(#{is_volatile := true, has_members := false, holders := Holders, replicas := Replicas}) ->
     lists:usort(maps:values(Holders)) =:= [ram_copies] andalso lists:all(fun({_, Storage}) -> Storage =:= ram end, Replicas);
@@ -56,40 +96,48 @@ is_volatile(_Def) ->
 
 other_holders(Defs) -> lists:usort([Node || #{holders := Holders} <- Defs, Node <- maps:keys(Holders)]) -- [node()].
 
-%% Nodes that are not holders yet may join at the same time, so the lock is on all connected application nodes.
+exclusively([], Run) ->
+    Run();
 exclusively(Defs, Run) ->
-    Others = lists:usort(other_holders(Defs) ++ [Node || Defs =/= [], Node <- mnemon_nodes:all()]) -- [node()],
+    Others = lists:usort(other_holders(Defs) ++ mnemon_nodes:all()) -- [node()],
     _ = erpc:multicall(Others, erlang, node, [], ?ASK_MS),
     global:trans({?MODULE, self()}, Run, [node() | [Node || Node <- Others, lists:member(Node, nodes(connected))]]).
 
-empty_abandoned(Outdated) ->
-    Defs = [Def || #{wire := Wire} <- Outdated, Def <- current(Wire), is_volatile(Def)],
-    Ended = ended(other_holders(Defs)),
-    lists:foreach(fun clear/1, [Def || Def <- Defs, other_holders([Def]) -- Ended =:= []]).
+current(Defs) ->
+    Describe = fun(#{wire := Wire}) -> try [mnemon_table:describe(Wire)] catch exit:{aborted, _} -> [] end end,
+    lists:filter(fun is_volatile/1, lists:flatmap(Describe, Defs)).
 
-current(Wire) -> try [mnemon_table:describe(Wire)] catch exit:{aborted, {no_exists, _}} -> [] end.
+empty_abandoned(Defs) ->
+    Ended = ended(other_holders(Defs)),
+    lists:foreach(fun clear/1, [Def || Def <- Defs, other_holders([Def]) -- Ended =:= [], not is_used_elsewhere(Def)]).
+
+%% A node can use a table without holding it. Every version of the client then has its definition in this cache.
+is_used_elsewhere(#{name := Tab}) ->
+    Applications = nodes(connected) -- mnemon_rpc:configured(),
+    Replies = erpc:multicall(Applications, ets, member, [mnemon_cache, {table, Tab}], ?ASK_MS),
+    lists:member({ok, true}, Replies) orelse lists:member({error, {erpc, timeout}}, Replies).
 
 ended(Nodes) ->
     Replies = lists:zip(Nodes, erpc:multicall(Nodes, ?MODULE, is_in_use, [], ?ASK_MS)),
     Unreachable = [Node || {Node, {error, {erpc, noconnection}}} <- Replies],
-    Lookups = [{Node, erpc:send_request(node(), fun() -> is_unregistered(Node) end)} || Node <- Unreachable],
-    IsConfirmed = fun(Lookup) -> try erpc:receive_response(Lookup, ?ASK_MS) catch error:_ -> false end end,
+    Lookups = [{Node, erpc:send_request(node(), fun() -> is_unknown(Node) end)} || Node <- Unreachable],
+    IsConfirmed = fun(Lookup) -> try erpc:receive_response(Lookup, ?ASK_MS) catch _:_ -> false end end,
     [Node || {Node, {ok, false}} <- Replies] ++ [Node || {Node, Lookup} <- Lookups, IsConfirmed(Lookup)].
 
-is_unregistered(Node) ->
+%% A node that has no port mapper, or another one, is still connected to a Mnemon node. Fails if any does not reply.
+is_unknown(Node) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),
-    case net_adm:names(Host) of
-        {ok, Names} -> not lists:keymember(Name, 1, Names);
-        {error, _} -> false
-    end.
+    {ok, Names} = net_adm:names(Host),
+    IsConnected = fun(Member) ->
+        {_, {ok, #{connected := Connected}}} = mnemon_rpc:call([Member], read, system_info),
+        lists:member(atom_to_binary(Node), Connected)
+    end,
+    not lists:keymember(Name, 1, Names) andalso not lists:any(IsConnected, mnemon_rpc:configured()).
 
-%% A table that this node may not change keeps its records.
 clear(#{access_mode := read_only}) ->
     ok;
 clear(#{name := Tab, wire := Wire}) ->
     case mnemon_rpc:call(schema, {clear_table, Wire}) of
-        {error, {Reason, Text}} when Reason =:= no_permission; Reason =:= refused ->
-            logger:warning("mnemon: table ~p keeps the records of nodes that have ended: ~ts", [Tab, Text]);
-        Reply ->
-            ok = mnemon_rpc:value(Tab, Reply)
+        {error, Reason} -> logger:warning("mnemon: table ~p may have records of nodes that have ended: ~0p", [Tab, Reason]);
+        _ -> ok
     end.

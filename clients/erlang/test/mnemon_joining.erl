@@ -63,21 +63,32 @@ second_creator([A, B, _]) ->
     {atomic, ok} = mnemon:del_table_copy(twice, A),
     [{twice, 1, kept}] = mnemon:dirty_read(twice, 1).
 
-%% A restart empties a table only with proof that its other holders have ended, and only if this version has created it.
+%% A restart empties a table only with proof that its other holders have ended, that no node uses it, and that this
+%% version has created it.
 kept_tables([_, B, _]) ->
     Changes = [{ended, fun(#{holders := Holders} = Def) -> Def#{holders := Holders#{'gone@127.0.0.1' => ram_copies}} end},
                {silent, fun(#{holders := Holders} = Def) -> Def#{holders := Holders#{'silent@127.0.0.2' => ram_copies}} end},
+               {used, fun(Def) -> [_] = mnemon:dirty_read(used, 1), Def end},
                {earlier, fun(Def) -> maps:remove(is_volatile, Def) end},
                {placed, fun(Def) -> Def#{has_members := true} end}],
     _ = [begin
          {atomic, ok} = mnemon:create_table(Tab, [{ram_copies, [B]}]),
-         ok = mnemon:dirty_write({Tab, 1, 1}),
+         ok = erpc:call(B, mnemon, dirty_write, [{Tab, 1, 1}]),
+         mnemon_table:forget(Tab),
          mnemon_holders:update(Tab, Change)
      end || {Tab, Change} <- Changes],
+    {atomic, ok} = mnemon:create_table(saved, [{ram_copies, [B]}, {local_content, true}]),
+    ok = erpc:call(B, mnemon, dirty_write, [{saved, 1, 1}]),
+    {atomic, ok} = mnemon:change_table_copy_type(saved, B, disc_copies),
+    Tabs = [Tab || {Tab, _} <- Changes] ++ [saved],
+    Sizes = fun() -> [erpc:call(B, mnemon, table_info, [Tab, size]) || Tab <- Tabs] end,
+    ok = erpc:call(B, supervisor, terminate_child, [mnemon_root, client]),
+    {ok, _} = erpc:call(B, supervisor, restart_child, [mnemon_root, client]),
+    [1, 1, 1, 1, 1, 1] = Sizes(),
     stopped = erpc:call(B, mnemon, stop, []),
     ok = erpc:call(B, mnemon, start, []),
-    [0, 1, 1, 1] = [erpc:call(B, mnemon, table_info, [Tab, size]) || {Tab, _} <- Changes],
-    [{atomic, ok} = mnemon:delete_table(Tab) || {Tab, _} <- Changes].
+    [0, 1, 1, 1, 1, 1] = Sizes(),
+    [{atomic, ok} = mnemon:delete_table(Tab) || Tab <- Tabs].
 
 %% A drop that was delayed must not hit the next table of that name.
 late_drop() ->

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use mnemon_otp::ExitReason;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 
@@ -19,10 +19,19 @@ use crate::service::Service;
 pub(crate) struct Connections {
     service: Arc<Service>,
     connection_limits: ConnectionLimits,
-    open: Mutex<HashMap<String, Connection>>,
     opened: AtomicU64,
     /// Signals that a connection was opened or closed.
     changes: watch::Sender<u64>,
+}
+
+/// The Erlang nodes that are connected to this node.
+#[derive(Default)]
+pub(crate) struct ConnectedNodes(Mutex<HashMap<String, Connection>>);
+
+impl ConnectedNodes {
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.0.lock().keys().cloned().collect()
+    }
 }
 
 struct Connection {
@@ -34,18 +43,22 @@ struct Connection {
 impl Connections {
     pub(crate) fn new(service: Arc<Service>, connection_limits: ConnectionLimits) -> Self {
         let changes = watch::Sender::new(0);
-        Self { service, connection_limits, open: Mutex::default(), opened: AtomicU64::new(0), changes }
+        Self { service, connection_limits, opened: AtomicU64::new(0), changes }
     }
 
     pub(crate) fn service(&self) -> &Service {
         &self.service
     }
 
+    fn open(&self) -> MutexGuard<'_, HashMap<String, Connection>> {
+        self.service.tables.connected.0.lock()
+    }
+
     /// Serves a node after the handshake, until its connection closes.
     pub(crate) async fn serve(&self, node: &str, stream: TcpStream) -> ExitReason {
         let number = self.opened.fetch_add(1, Relaxed);
         let (_replaced, replaced) = oneshot::channel();
-        self.open.lock().insert(node.to_owned(), Connection { number, _replaced });
+        self.open().insert(node.to_owned(), Connection { number, _replaced });
         let open = Open { connections: self, node, number };
         self.changes.send_modify(|changes| *changes += 1);
         let served =
@@ -58,7 +71,7 @@ impl Connections {
     /// Waits until there is no connection with this node.
     pub(crate) async fn wait_until_disconnected(&self, node: &str) {
         let mut changes = self.changes.subscribe();
-        while self.open.lock().contains_key(node) {
+        while self.open().contains_key(node) {
             // The sender lives as long as `self`.
             drop(changes.changed().await);
         }
@@ -74,7 +87,7 @@ struct Open<'c> {
 
 impl Drop for Open<'_> {
     fn drop(&mut self) {
-        let mut open = self.connections.open.lock();
+        let mut open = self.connections.open();
         if open.get(self.node).is_some_and(|connection| connection.number == self.number) {
             open.remove(self.node);
         }

@@ -65,7 +65,8 @@ fn names(tables: &Tables) -> Term {
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
 
-/// This node's name, the members of its cluster and the default placement. Without a cluster, the name is `nil`.
+/// This node's name, the members of its cluster, the default placement and the connected Erlang nodes. Without a
+/// cluster, the name is `nil`.
 fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
     tables.check_may_call()?;
     let list = |names: Vec<String>| Term::list(names.into_iter().map(Term::from));
@@ -74,6 +75,7 @@ fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
         (Term::atom("name"), Term::from(tables.catalog.router().member_name())),
         (Term::atom("default_copies"), Term::from(default_copies)),
         (Term::atom("nodes"), list(tables.catalog.router().member_names())),
+        (Term::atom("connected"), list(tables.connected.names())),
         (Term::atom("running"), list(tables.catalog.router().reachable_members())),
     ])))
 }

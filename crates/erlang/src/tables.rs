@@ -9,6 +9,7 @@ use mnemon_term::Term;
 use tokio::sync::Mutex;
 
 use crate::answer::{Answer, ErrorReply};
+use crate::connections::ConnectedNodes;
 use crate::conversation::Conversations;
 use crate::read::{Read, parse_name};
 use crate::reason::Reason;
@@ -51,6 +52,7 @@ pub(crate) struct Tables {
     pub(crate) attempts: Arc<OpenAttempts>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) conversations: Conversations,
+    pub(crate) connected: ConnectedNodes,
     /// Held by the task that clears the lock epoch of a table.
     pub(crate) clearing_lock_epoch: Arc<Mutex<()>>,
 }
@@ -84,7 +86,7 @@ pub(crate) fn mentions_long_request(requests: &[u8]) -> bool {
 
 impl Tables {
     pub(crate) fn new(catalog: Arc<Catalog>, rights: Arc<dyn Rights>, max_answer_bytes: usize) -> Self {
-        let (attempts, subscriptions, conversations, clearing_lock_epoch) = Default::default();
+        let (attempts, subscriptions, conversations, connected, clearing_lock_epoch) = Default::default();
         Self {
             catalog,
             rights,
@@ -92,6 +94,7 @@ impl Tables {
             attempts,
             subscriptions,
             conversations,
+            connected,
             clearing_lock_epoch,
         }
     }
