@@ -6,8 +6,13 @@ defmodule Mnemon.MixProject do
       app: :mnemon,
       version: "0.1.0",
       elixir: "~> 1.14",
-      description: "Tables of Mnemon nodes from Elixir and Erlang, with transactions",
-      package: [licenses: ["MIT", "Apache-2.0"]],
+      description: "Mnesia's API on Mnemon, an in-memory database that runs embedded or as a cluster",
+      package: [
+        licenses: ["MIT", "Apache-2.0"],
+        links: %{},
+        build_tools: ["mix", "rebar3"],
+        files: ~w(lib src mix.exs rebar.config README.md LICENSE-APACHE LICENSE-MIT)
+      ],
       deps: []
     ]
   end

@@ -16,11 +16,16 @@
 -spec start_both([{atom(), term()}]) -> ok | {error, term()}.
 start_both(Settings) ->
     load(),
+    WasEmbedded = mnemon_embedded:is_used(),
     application:set_env([{mnemon_client, Settings}]),
+    _ = WasEmbedded andalso not mnemon_embedded:is_used() andalso suspend(),
     case resume() of
-        ok -> application:ensure_started(mnemon);
+        ok -> start_alias(mnemon_embedded:is_used() andalso mnemon_port:open());
         Error -> Error
     end.
+
+start_alias({error, _} = Error) -> suspend(), Error;
+start_alias(_Opened) -> application:ensure_started(mnemon).
 
 -spec stop_both() -> stopped.
 stop_both() ->
@@ -30,6 +35,7 @@ stop_both() ->
 %% Starts the client, unless it is running.
 -spec resume() -> ok | {error, term()}.
 resume() ->
+    load(),
     case application:ensure_started(mnemon_client) of
         ok -> _ = supervisor:restart_child(?ROOT, client), ok;
         Error -> Error
@@ -40,13 +46,14 @@ suspend() ->
     _ = whereis(?ROOT) =/= undefined andalso {supervisor:terminate_child(?ROOT, client), mnemon_volatile:reset()},
     ok.
 
-%% Makes the settings available. A program need not have a resource file for the application mnemon.
+%% Makes the settings available. A program needs a resource file for only one of the two applications.
 -spec load() -> ok.
 load() ->
-    _ = application:load(mnemon_client),
-    _ = application:load(mnemon),
-    _ = application:load({application, mnemon, [{description, "Mnemon"}, {vsn, "0.1.0"}, {mod, {mnemon_alias, []}}]}),
-    ok.
+    lists:foreach(fun load/1, [{mnemon_client, ?MODULE}, {mnemon, mnemon_alias}]).
+
+load({Name, Module}) ->
+    _ = application:load(Name),
+    application:load({application, Name, [{description, "Mnemon"}, {vsn, "0.1.0"}, {mod, {Module, []}}]}).
 
 -spec setting(atom(), term()) -> term().
 setting(Name, Default) ->
@@ -84,7 +91,8 @@ init(client) ->
     _ = [ets:new(Name, [named_table, public, Type, {read_concurrency, true}, {write_concurrency, auto}])
          || {Name, Type} <- [{mnemon_cache, set}, {mnemon_commit, set}, {mnemon_mirror, set}, {mnemon_locks, bag}]],
     mnemon_commit:choose_client_id(),
-    {ok, {#{}, [#{id => events, start => {mnemon_events, start_link, []}},
+    {ok, {#{}, [#{id => port, start => {mnemon_port, start_link, []}},
+                #{id => events, start => {mnemon_events, start_link, []}},
                 #{id => members, start => {mnemon_members, start_link, []}},
                 #{id => volatile, start => {mnemon_volatile, start_link, []}},
                 supervisor(mirrors, mnemon_mirrors)]}};

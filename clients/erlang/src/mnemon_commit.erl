@@ -29,7 +29,7 @@ send(Steps, Writes, Loop) ->
     try
         submit(#{steps => Steps, writes => Writes, tables => Tabs, slot => Slot}, Loop, ?MAX_SENDS)
     after
-        catch ets:insert(Free, {Slot})
+        try ets:insert(Free, {Slot}) catch error:badarg -> stopped end
     end.
 
 submit(#{tables := Tabs, slot := Slot} = Commit, Loop, Sends) ->
@@ -64,7 +64,7 @@ judge({ok, _} = Reply, _Id, _SentAt, _Loop) ->
     Reply;
 judge({error, {outcome_unknown, _}} = Unknown, {_, Number, _, [_ | _]} = Id, SentAt, _Loop) ->
     Raise = {{last_withdrawn, '$1'}, [{'<', '$1', Number}], [{{last_withdrawn, Number}}]},
-    _ = catch ets:select_replace(mnemon_cache, [Raise]),
+    _ = try ets:select_replace(mnemon_cache, [Raise]) catch error:badarg -> stopped end,
     case settle(Id, SentAt, mnemon_rpc:configured()) of
         applied -> {ok, []};
         not_applied -> {again, {error, {no_quorum, <<"the nodes kept failing during the commit">>}}};

@@ -5,7 +5,7 @@
 %% of the whole table, which finds the keys that the pages have missed.
 -module(mnemon_cursor).
 
--export([select/4, continue/2, fold/5]).
+-export([select/5, continue/2, fold/5]).
 -export_type([cursor/0, chunk/0]).
 
 -define(PAGE_KEYS, 256).
@@ -34,11 +34,12 @@
 -opaque cursor() :: #mnesia_select{}.
 -type chunk() :: {list(), cursor()} | '$end_of_table'.
 
--spec select(mnemon_activity:mode(), atom(), ets:match_spec(), pos_integer()) -> chunk().
-select(Mode, Tab, Spec, Limit) when is_integer(Limit), Limit > 0 ->
+-spec select(mnemon_activity:mode(), atom(), ets:match_spec(), pos_integer(), next | prev) -> chunk().
+select(Mode, Tab, Spec, Limit, Wanted) when is_integer(Limit), Limit > 0 ->
     #{type := Type} = Def = mnemon_table:lookup(Tab),
+    Direction = case Type of ordered_set -> Wanted; _ -> next end,
     Cursor = #mnesia_select{definition = Def, activity = activity(Mode), spec = Spec, limit = Limit,
-                            paging = {next, min(Limit, ?PAGE_KEYS)}},
+                            paging = {Direction, min(Limit, ?PAGE_KEYS)}},
     Changes = fun() -> case Mode of dirty -> #{}; transaction -> mnemon_writes:changes(Def) end end,
     Plan = mnemon_search:plan(Def, Spec),
     _ = Spec =:= [] orelse mnemon_search:compile(Tab, Spec),
@@ -46,15 +47,18 @@ select(Mode, Tab, Spec, Limit) when is_integer(Limit), Limit > 0 ->
         scan when Mode =:= dirty ->
             next(Cursor#mnesia_select{source = {mirror, start}});
         scan ->
-            Ahead = [Id || Type =:= ordered_set, Id <- lists:sort(maps:keys(Changes()))],
+            Ahead = [Id || Type =:= ordered_set, Id <- towards(Direction, lists:sort(maps:keys(Changes())))],
             next(Cursor#mnesia_select{changes = Changes(), keys = Ahead});
-        {index, _, _} ->
+        {index, _, _} when Direction =:= next ->
             next(Cursor#mnesia_select{source = index, changes = Changes(), paging = {next, ?PAGE_KEYS}});
-        {keys, _} ->
-            next(Cursor#mnesia_select{from = done, results = mnemon_search:select(Mode, Tab, Spec)})
+        _ ->
+            next(Cursor#mnesia_select{from = done, results = towards(Direction, mnemon_search:select(Mode, Tab, Spec))})
     end;
-select(_Mode, Tab, Spec, Limit) ->
+select(_Mode, Tab, Spec, Limit, _Direction) ->
     mnemon:abort({badarg, [Tab, Spec, Limit]}).
+
+towards(next, Ascending) -> Ascending;
+towards(prev, Ascending) -> lists:reverse(Ascending).
 
 -spec continue(mnemon_activity:mode(), cursor() | '$end_of_table') -> chunk().
 continue(_Mode, '$end_of_table') ->
@@ -107,9 +111,10 @@ next(#mnesia_select{results = Results, limit = Limit, from = From} = Cursor) ->
     end.
 
 read_page(#mnesia_select{source = {mirror, Position}, definition = #{name := Tab, type := Type}} = Cursor) ->
-    #mnesia_select{spec = Spec, seen = Seen, paging = {_, Count}} = Cursor,
+    #mnesia_select{spec = Spec, seen = Seen, paging = {Direction, Count}} = Cursor,
     Whole = [{Head, Guards, ['$_']} || {Head, Guards, _} <- Spec],
     Read = fun
+        (Mirror) when Position =:= start, Direction =:= prev -> ets:select_reverse(Mirror, Whole, Count);
         (Mirror) when Position =:= start -> ets:select(Mirror, Whole, Count);
         (Mirror) -> map_size(Seen) * ?MIRROR_PARTS =< ets:info(Mirror, size) andalso ets:select(Position)
     end,
@@ -147,9 +152,11 @@ unseen(Records, #mnesia_select{definition = #{type := Type}, seen = Seen} = Curs
 merge(Stored, #mnesia_select{activity = dirty} = Cursor) ->
     {Stored, Cursor};
 merge(Stored, #mnesia_select{definition = #{type := ordered_set} = Def, from = To, keys = Written} = Cursor) ->
-    {Due, Later} = lists:splitwith(fun(Id) -> To =:= done orelse [Id] =< To end, Written),
+    {Direction, _} = Cursor#mnesia_select.paging,
+    IsDue = fun(Id) -> To =:= done orelse case Direction of next -> [Id] =< To; prev -> [Id] >= To end end,
+    {Due, Later} = lists:splitwith(IsDue, Written),
     Rows = maps:merge(maps:from_keys(Due, []), mnemon_records:by_key(Def, Stored)),
-    {changed(Rows, Cursor), Cursor#mnesia_select{keys = Later}};
+    {towards(Direction, changed(Rows, Cursor)), Cursor#mnesia_select{keys = Later}};
 merge([], #mnesia_select{definition = Def, spec = Spec, changes = Changes, keys = Reached} = Cursor) ->
     Stored = mnemon_records:by_key(Def, mnemon_search:superset(transaction, Def, Spec)),
     {changed(maps:without(Reached, maps:merge(maps:from_keys(maps:keys(Changes), []), Stored)), Cursor), Cursor};

@@ -104,6 +104,7 @@ check_open(Def) -> Def.
 %% Lists future holders as application nodes. A misspelt or unconfigured Mnemon node must not become one.
 -spec admit(atom(), holders()) -> ok.
 admit(Tab, Holders) ->
+    mnemon_embedded:check_alone(Tab, maps:keys(Holders)),
     IsKnown = fun(Node) ->
         Node =:= node() orelse net_adm:ping(Node) =:= pong andalso not mnemon_rpc:is_usable(Node) orelse
             lists:member(Node, mnemon_nodes:all())

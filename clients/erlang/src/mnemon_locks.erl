@@ -213,8 +213,7 @@ release(#locks{owner = Owner, keeper = Keeper}) ->
 unlock(Owner) ->
     Listed = try ets:lookup(?MODULE, Owner) catch error:badarg -> [] end,
     _ = mnemon_rpc:call(read, {unlock, Owner, [Lock || {_, _, Lock, _} <- Listed]}),
-    _ = catch ets:delete(?MODULE, Owner),
-    ok.
+    try ets:delete(?MODULE, Owner) of true -> ok catch error:badarg -> ok end.
 
 store(Locks) ->
     put(?MODULE, Locks),

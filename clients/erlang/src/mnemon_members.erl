@@ -75,14 +75,14 @@ update(Change) -> try gen_server:call(?MODULE, Change, infinity) catch exit:{_, 
 init([]) ->
     _ = ets:new(?MODULE, [named_table, {read_concurrency, true}]),
     ets:insert(?MODULE, {listed, []}),
-    _ = spawn_link(fun() -> announce(), poll() end),
+    _ = spawn_link(fun() -> _ = mnemon_embedded:is_used() orelse announce(), poll() end),
     {ok, erlang:unique_integer([monotonic])}.
 
 %% Finds the changes that could not be announced, and the nodes that are reachable again.
 -spec poll() -> no_return().
 poll() ->
     timer:sleep(?POLL_MS),
-    find_clients([Node || Node <- reload(), Node =/= node(), not ets:member(?MODULE, {client, Node})]),
+    find_clients([Node || not mnemon_embedded:is_used(), Node <- reload(), Node =/= node(), not ets:member(?MODULE, {client, Node})]),
     poll().
 
 -spec handle_call(term(), gen_server:from(), state()) -> {reply, ok, state()}.

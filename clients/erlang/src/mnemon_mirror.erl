@@ -41,7 +41,7 @@ index_read(Tab, Pos, Value) ->
 -spec refresh(atom(), [term()]) -> ok.
 refresh(Tab, Keys) ->
     Others = [erpc:send_request(Node, ?MODULE, refresh, [Tab, Keys]) || get(?MODULE) =:= sync, Node <- mnemon_members:clients()],
-    _ = [catch gen_server:call(Pid, {refresh, Keys}, infinity) || {_, Pid, _, _, _} <- rows(Tab)],
+    _ = [call(Pid, {refresh, Keys}, infinity) || {_, Pid, _, _, _} <- rows(Tab)],
     _ = [try erpc:receive_response(Request) catch error:{erpc, noconnection} -> ok end || Request <- Others],
     ok.
 
@@ -71,13 +71,13 @@ follow(#{name := Tab, holders := Holders} = Def) ->
 %% Whether the table has no mirror, or a current one within the time.
 -spec await(atom(), timeout()) -> boolean().
 await(Tab, Timeout) ->
-    lists:all(fun({_, Pid, _, _, _}) -> (catch gen_server:call(Pid, await, Timeout)) =:= current end, rows(Tab)).
+    lists:all(fun({_, Pid, _, _, _}) -> call(Pid, await, Timeout) =:= current end, rows(Tab)).
 
 %% Brings the cached definition and the mirror up to date after a change of the whole table.
 -spec reload(atom()) -> ok.
 reload(Tab) ->
     mnemon_table:forget(Tab),
-    _ = mnemon_app:setting(local_reads, false) =:= true andalso (catch mnemon_table:fetch(Tab)),
+    _ = mnemon_app:setting(local_reads, false) =:= true andalso try_fetch(Tab),
     _ = [gen_server:cast(Pid, reload) || {_, Pid, _, _, _} <- rows(Tab)],
     _ = await(Tab, infinity),
     ok.
@@ -85,14 +85,18 @@ reload(Tab) ->
 %% Starts the mirrors of the existing tables, as soon as a node replies.
 -spec start_all() -> {ok, pid()} | ignore.
 start_all() ->
-    case mnemon_app:setting(local_reads, false) of
+    case not mnemon_embedded:is_used() andalso mnemon_app:setting(local_reads, false) of
         true -> {ok, spawn_link(fun fetch_all/0)};
         _ -> ignore
     end.
 
 fetch_all() ->
-    try [catch mnemon_table:fetch(Tab) || Tab <- mnemon_table:names()]
+    try [try_fetch(Tab) || Tab <- mnemon_table:names()]
     catch exit:{aborted, _} -> timer:sleep(?RETRY_MS), fetch_all()
     end.
+
+try_fetch(Tab) -> try mnemon_table:fetch(Tab) catch _:_ -> unavailable end.
+
+call(Pid, Request, Timeout) -> try gen_server:call(Pid, Request, Timeout) catch exit:_ -> outdated end.
 
 rows(Tab) -> try ets:lookup(?MODULE, Tab) catch error:badarg -> [] end.

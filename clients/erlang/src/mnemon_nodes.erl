@@ -4,13 +4,19 @@
 %% storage type of its schema is only recorded, so that start-up code can tell a first start from a later one.
 -module(mnemon_nodes).
 
--export([all/0, types/0, admit/1, create_schema/1, delete_schema/1, join/1, joined/0, change/1]).
+-export([all/0, types/0, has_schema/0, admit/1, create_schema/1, delete_schema/1, join/1, joined/0, change/1]).
+-export([remove/1, put_node/2]).
 
 -spec all() -> [node()].
 all() -> lists:sort(maps:keys(types())).
 
 -spec types() -> #{node() => ram_copies | disc_copies}.
 types() -> maps:from_list(mnemon_rpc:value(schema, mnemon_rpc:call(read, application_nodes))).
+
+-spec has_schema() -> boolean().
+has_schema() ->
+    IsListed = fun() -> maps:get(node(), types(), none) =:= disc_copies end,
+    mnemon_embedded:with_node(IsListed, fun mnemon_embedded:has_schema/0).
 
 %% Lists nodes that have copies of these types. As in Mnesia, a copy on disk implies a schema on disk.
 -spec admit(#{node() => mnemon:storage_type()}) -> ok.
@@ -22,15 +28,15 @@ admit(Copies) ->
     end,
     maps:foreach(Admit, Copies).
 
-%% A program may pass the Mnemon nodes to start/1, which it calls later. Nothing can be recorded before that.
 -spec create_schema(term()) -> ok | {error, term()}.
 create_schema([]) ->
     create_schema([node()]);
 create_schema(Nodes) ->
     mnemon_app:load(),
-    case mnemon_app:setting(nodes, []) of
-        [] -> ok;
-        _ -> on_applications(Nodes, fun create_on/1)
+    %% Before start/1 has given the nodes of a cluster, a list with other nodes is no error yet.
+    case mnemon_embedded:is_used() andalso is_list(Nodes) andalso Nodes =/= [node()] of
+        true -> mnemon_embedded:create_schema(Nodes);
+        false -> on_applications(Nodes, fun create_on/1, fun() -> mnemon_embedded:create_schema(Nodes) end)
     end.
 
 create_on(Nodes) ->
@@ -42,23 +48,31 @@ create_on(Nodes) ->
 -spec delete_schema(term()) -> ok | {error, term()}.
 delete_schema(Nodes) ->
     mnemon_app:load(),
-    on_applications(Nodes, fun(Applications) ->
+    Delete = fun(Applications) ->
         Running = mnemon_app:running_on(Applications),
         Running =:= [] orelse mnemon:abort({"Mnesia is not stopped everywhere", Running}),
         remove(Applications)
-    end).
+    end,
+    on_applications(Nodes, Delete, fun() -> ok end).
 
-on_applications(Nodes, Run) ->
+on_applications(Nodes, Run, IfNew) ->
     try
         is_list(Nodes) andalso lists:all(fun is_atom/1, Nodes) orelse mnemon:abort({badarg, Nodes}),
-        Applications = [Node || Node <- Nodes, not mnemon_cluster:is_member(Node)],
-        Unreachable = [Node || Node <- Applications, Node =/= node(), net_adm:ping(Node) =/= pong],
-        Unreachable =:= [] orelse mnemon:abort({"All nodes not running", Unreachable}),
-        Run(Applications)
+        mnemon_embedded:check_alone(schema, Nodes),
+        %% This call replaces one that is only remembered.
+        mnemon_embedded:create_schema([]),
+        mnemon_embedded:with_node(fun() -> Run(applications(Nodes)) end, IfNew)
     catch
         exit:{aborted, Reason} -> {error, Reason}
     end.
 
+applications(Nodes) ->
+    Applications = [Node || Node <- Nodes, not mnemon_cluster:is_member(Node)],
+    Unreachable = [Node || Node <- Applications, Node =/= node(), net_adm:ping(Node) =/= pong],
+    Unreachable =:= [] orelse mnemon:abort({"All nodes not running", Unreachable}),
+    Applications.
+
+-spec remove([node()]) -> ok.
 remove(Nodes) ->
     mnemon_holders:withdraw(Nodes),
     lists:foreach(fun(Node) -> put_node(Node, nil) end, maps:keys(maps:with(Nodes, types()))).
@@ -68,6 +82,7 @@ remove(Nodes) ->
 join(Nodes) ->
     try
         mnemon_app:check_running(),
+        mnemon_embedded:check_alone(extra_db_nodes, Nodes),
         Running = mnemon_app:running_on(Nodes),
         admit(maps:from_keys([node() | Running], ram_copies)),
         ets:insert(mnemon_cache, {joined, lists:uniq(joined() ++ Running -- [node()])}),
@@ -89,6 +104,7 @@ change({Verb, _Node, Type}) when
 ->
     mnemon:abort({bad_type, schema, Type});
 change({add_copy, Node, Type}) ->
+    mnemon_embedded:check_alone(schema, [Node]),
     (mnemon_cluster:is_member(Node) orelse Node =:= node() orelse is_map_key(Node, types())) andalso
         mnemon:abort({already_exists, schema, Node}),
     put_node(Node, Type);
@@ -116,6 +132,7 @@ change_type(Node, _Old, ram_copies) ->
 change_type(Node, _Old, Type) ->
     mnemon_holders:admit(schema, #{Node => Type}).
 
+-spec put_node(node(), ram_copies | disc_copies | nil) -> ok.
 put_node(Node, Type) ->
     ok = mnemon_rpc:value(schema, mnemon_rpc:call(read, {put_application_node, Node, Type})),
     mnemon_members:announce().

@@ -63,7 +63,7 @@ within(Tab, Read) ->
 traverse(Tab, Spec, Limit) ->
     case get({?MODULE, Tab}) =:= undefined andalso mnemon_activity:mode() of
         transaction -> mnemon_search:select(transaction, Tab, Spec);
-        _ -> stream(Tab, fun(Mode) -> mnemon_cursor:select(Mode, Tab, Spec, Limit) end)
+        _ -> stream(Tab, fun(Mode) -> mnemon_cursor:select(Mode, Tab, Spec, Limit, next) end)
     end.
 
 -dialyzer({no_improper_lists, stream/2}).

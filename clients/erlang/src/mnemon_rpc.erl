@@ -15,6 +15,8 @@
 -type kind() :: read | write | commit | schema.
 -type reply() :: ok | {ok, term()} | {ok, term(), binary()} | {error, {atom(), term()}}.
 
+%% The name of the embedded node, which is not a distributed one.
+-define(EMBEDDED, embedded).
 %% Longer than a node waits for a quorum.
 -define(TIMEOUT_MS, 20000).
 -define(PROBE_MS, 1000).
@@ -24,6 +26,7 @@
 -spec configured() -> [node(), ...].
 configured() ->
     case mnemon_app:setting(nodes, []) of
+        [] -> [?EMBEDDED];
         [_ | _] = Nodes -> Nodes;
         Other -> mnemon:abort({bad_config, nodes, Other})
     end.
@@ -39,6 +42,8 @@ call(Nodes, Kind, Request) ->
 
 %% Never blocks, so the request may be lost.
 -spec cast(node(), term()) -> ok.
+cast(?EMBEDDED, Request) ->
+    case mnemon_port:open() of {ok, Port} -> mnemon_port:send(Port, {'$gen_cast', Request}); {error, _} -> ok end;
 cast(Node, Request) ->
     _ = erlang:send({mnemon, Node}, {'$gen_cast', Request}, [noconnect, nosuspend]),
     ok.
@@ -86,6 +91,19 @@ may_succeed_elsewhere({error, {Reason, _}}) ->
 may_succeed_elsewhere(_) ->
     false.
 
+%% The embedded node cannot be cut off, so it has no time limit.
+call_node(?EMBEDDED, Kind, Request, _HasOthers) ->
+    case mnemon_port:open() of
+        {ok, Port} ->
+            Ref = monitor(port, Port, [{alias, reply_demonitor}]),
+            mnemon_port:send(Port, {'$gen_call', {self(), [alias | Ref]}, Request}),
+            receive
+                {[alias | Ref], Reply} -> Reply;
+                {'DOWN', Ref, _, _, _} -> lost(?EMBEDDED, Kind)
+            end;
+        Error ->
+            Error
+    end;
 call_node(Node, Kind, Request, HasOthers) ->
     case lists:member(Node, nodes(connected)) orelse net_kernel:connect_node(Node) of
         true ->
@@ -148,6 +166,8 @@ responds(Node) -> element(1, rpc:call(Node, mnemon, tables, [], ?PROBE_MS)) =/= 
 
 %% A node is suspected while its probe is registered.
 -spec suspect(node()) -> true.
+suspect(?EMBEDDED) ->
+    true;
 suspect(Node) ->
     Probe = spawn(fun() -> probe(Node) end),
     try register(probe_name(Node), Probe) catch error:badarg -> exit(Probe, kill) end.

@@ -215,7 +215,7 @@ is_available(Tab) ->
     case mnemon_rpc:call(read, {first, mnemon_names:table(Tab)}) of
         {ok, _} ->
             IsChecked = try mnemon_volatile:await(?WAIT_STEP_MS) =:= ok catch exit:{aborted, _} -> false end,
-            _ = IsChecked andalso catch mnemon_table:lookup(Tab),
+            _ = IsChecked andalso try mnemon_table:lookup(Tab) catch exit:{aborted, _} -> unavailable end,
             IsChecked andalso mnemon_mirror:await(Tab, ?WAIT_STEP_MS);
         {error, {no_permission, _} = Reason} -> mnemon:abort(Reason);
         {error, _} -> false

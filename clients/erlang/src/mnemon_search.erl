@@ -4,7 +4,7 @@
 %% to them, and runs the match specification on the result.
 -module(mnemon_search).
 
--export([select/3, match_object/3, all_keys/2, index_read/4, index_match_object/4, index_lookup/4]).
+-export([select/3, select_reverse/3, match_object/3, all_keys/2, index_read/4, index_match_object/4, index_lookup/4]).
 -export([plan/2, compile/2, superset/3, filtered/4, is_ground/1]).
 
 %% A request takes about as long as a scan of this many mirrored records.
@@ -30,6 +30,13 @@ select(Mode, Tab, Spec) ->
                 scan when Mode =:= dirty -> scan(Def, Spec, Search);
                 _ -> Search()
             end
+    end.
+
+-spec select_reverse(mode(), atom(), ets:match_spec()) -> list().
+select_reverse(Mode, Tab, Spec) ->
+    case {select(Mode, Tab, Spec), mnemon_table:lookup(Tab)} of
+        {Results, #{type := ordered_set}} -> lists:reverse(Results);
+        {Results, _} -> Results
     end.
 
 %% A node's index is faster than a scan of a large mirror, but its reply may be too large.

@@ -33,8 +33,8 @@ info(Item) ->
 item(is_running) -> case mnemon_app:is_running() of true -> yes; false -> no end;
 item(db_nodes) -> mnemon_members:all();
 item(running_db_nodes) -> mnemon_members:running();
-item(use_dir) -> maps:get(node(), mnemon_nodes:types(), none) =:= disc_copies;
-%% Programs create this directory before they start. Nothing is stored in it.
+item(use_dir) -> mnemon_nodes:has_schema();
+%% Only the embedded node stores data in it.
 item(directory) ->
     filename:absname(mnemon_app:setting(dir, application:get_env(mnesia, dir, "Mnesia." ++ atom_to_list(node()))));
 item(version) -> element(2, application:get_key(mnemon_client, vsn));
@@ -60,8 +60,7 @@ activity(Counter) -> lists:sum([Count || {_, Count} <- ets:lookup(mnemon_cache, 
 
 -spec count(transaction_commits | transaction_failures | transaction_restarts) -> ok.
 count(Counter) ->
-    _ = catch ets:update_counter(mnemon_cache, Counter, 1, {Counter, 0}),
-    ok.
+    try ets:update_counter(mnemon_cache, Counter, 1, {Counter, 0}) of _ -> ok catch error:badarg -> ok end.
 
 -spec change_config(term(), term()) -> {ok, term()} | {error, term()}.
 change_config(extra_db_nodes, Nodes) when is_list(Nodes) ->

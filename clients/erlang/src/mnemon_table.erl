@@ -106,8 +106,7 @@ describe_all(Tabs, IsSkipped) ->
 
 -spec forget(atom()) -> ok.
 forget(Tab) ->
-    _ = catch ets:delete(mnemon_cache, {table, Tab}),
-    ok.
+    try ets:delete(mnemon_cache, {table, Tab}) of true -> ok catch error:badarg -> ok end.
 
 -spec annotation(definition()) -> binary().
 annotation(Def) -> base64:encode(term_to_binary(maps:with(?ANNOTATED, Def))).

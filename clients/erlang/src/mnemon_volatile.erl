@@ -33,7 +33,7 @@ is_in_use() -> try ets:member(?MODULE, is_in_use) catch error:badarg -> false en
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     Started = gen_server:start_link({local, ?MODULE}, ?MODULE, [], []),
-    _ = try await(?START_MS) catch exit:{aborted, _} -> ok end,
+    _ = try mnemon_embedded:is_used() orelse await(?START_MS) catch exit:{aborted, _} -> ok end,
     Started.
 
 %% Returns once this node has checked its tables.
@@ -63,7 +63,7 @@ handle_cast(_Request, State) -> {noreply, State, ?RETRY_MS}.
 
 -spec handle_info(term(), state()) -> {noreply, state()} | {noreply, state(), timeout()}.
 handle_info(_Message, StartEnd) ->
-    try is_in_use() orelse check_all(StartEnd) of
+    try is_in_use() orelse mnemon_embedded:is_used() orelse check_all(StartEnd) of
         true -> {noreply, StartEnd}
     catch
         exit:{aborted, _} -> {noreply, StartEnd, ?RETRY_MS}

@@ -64,7 +64,7 @@ missed_key() ->
 %% The writer keeps changing records that the transformation has already read.
 transformation() ->
     Write = fun Write(Key) ->
-        _ = catch mnemon:dirty_update_counter(big, Key rem ?ROWS + 1, 1),
+        _ = mnemon_suite:caught(fun() -> mnemon:dirty_update_counter(big, Key rem ?ROWS + 1, 1) end),
         Write(Key + 7)
     end,
     Writer = spawn(fun() -> Write(0) end),

@@ -83,7 +83,7 @@ step(Tab, Depth) ->
 
 reads(Tab) ->
     [{read, key()}, all_keys, {match_object, pattern()}, {select, spec()}, {chunks, spec(), rand:uniform(4)},
-     {index_read, tag(), pick([tag, 3])}, {index_match_object, {item, '_', tag(), '_'}},
+     {select_reverse, spec()}, {reverse_chunks, spec(), rand:uniform(4)}, {index_read, tag(), pick([tag, 3])}, {index_match_object, {item, '_', tag(), '_'}},
      {fold, pick([foldl, foldr])}, {walk, first, next}, {walk, last, prev}, {join, pick(?TABLES), tag()}]
     ++ [{neighbour, pick([next, prev]), key()} || Tab =:= ordered_set].
 
@@ -147,6 +147,10 @@ operate(Db, Tab, {purge, Tag}) ->
     Purge = fun(Record, Acc) -> [Db:delete_object(Tab, Record, write) || element(3, Record) =:= Tag] ++ Acc end,
     Db:foldl(Purge, [], Tab, write);
 operate(Db, Tab, {chunks, Spec, Limit}) -> chunks(Db, Db:select(Tab, Spec, Limit, read));
+%% Mnesia has select_reverse only since OTP 29.
+operate(mnesia, Tab, {select_reverse, Spec}) -> lists:reverse(mnesia:select(Tab, Spec));
+operate(mnesia, Tab, {reverse_chunks, Spec, _}) -> operate(mnesia, Tab, {select_reverse, Spec});
+operate(Db, Tab, {reverse_chunks, Spec, Limit}) -> chunks(Db, Db:select_reverse(Tab, Spec, Limit, read));
 operate(Db, Tab, {index_read, Tag, Attribute}) -> lists:sort(Db:index_read(Tab, Tag, Attribute));
 operate(Db, Tab, {index_match_object, Pattern}) -> lists:sort(Db:index_match_object(Tab, Pattern, tag, read));
 operate(Db, Tab, {match_object, {_, _, Tag, _} = Pattern}) when Tag =/= '_' ->

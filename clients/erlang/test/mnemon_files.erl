@@ -61,7 +61,7 @@ text_files() ->
     Load = fun(Bytes) ->
         _ = mnemon:delete_table(saved),
         ok = file:write_file("tables.txt", Bytes),
-        {mnemon:load_textfile("tables.txt"), catch contents(mnemon)}
+        {mnemon:load_textfile("tables.txt"), mnemon_suite:caught(fun() -> contents(mnemon) end)}
     end,
     Loaded = {{atomic, ok}, [{entry, 1, "Größe"}]},
     {{error, undefined_object}, {'EXIT', _}} = Load([Text, "{other, 1, 2}."]),

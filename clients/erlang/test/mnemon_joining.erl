@@ -20,7 +20,8 @@ holders(Db, [A, B, C]) ->
     Items = [ram_copies, disc_copies, all_nodes, active_replicas],
     Step = fun({Node, Function, Arguments}) ->
         Result = rpc:call(Node, Db, Function, [h | Arguments]),
-        {Function, Result, catch {Db:dirty_read(h, 1), [lists:sort(Db:table_info(h, Item)) || Item <- Items]}}
+        Observe = fun() -> {Db:dirty_read(h, 1), [lists:sort(Db:table_info(h, Item)) || Item <- Items]} end,
+        {Function, Result, mnemon_suite:caught(Observe)}
     end,
     lists:map(Step, [
         {A, create_table, [[{disc_copies, [A]}]]}, {A, dirty_write, [{h, 1, kept}]},
@@ -77,10 +78,10 @@ kept_tables([_, B, _]) ->
          mnemon_table:forget(Tab),
          mnemon_holders:update(Tab, Change)
      end || {Tab, Change} <- Changes],
-    {atomic, ok} = mnemon:create_table(saved, [{ram_copies, [B]}, {local_content, true}]),
-    ok = erpc:call(B, mnemon, dirty_write, [{saved, 1, 1}]),
-    {atomic, ok} = mnemon:change_table_copy_type(saved, B, disc_copies),
-    Tabs = [Tab || {Tab, _} <- Changes] ++ [saved],
+    {atomic, ok} = mnemon:create_table(own_on_disk, [{ram_copies, [B]}, {local_content, true}]),
+    ok = erpc:call(B, mnemon, dirty_write, [{own_on_disk, 1, 1}]),
+    {atomic, ok} = mnemon:change_table_copy_type(own_on_disk, B, disc_copies),
+    Tabs = [Tab || {Tab, _} <- Changes] ++ [own_on_disk],
     Sizes = fun() -> [erpc:call(B, mnemon, table_info, [Tab, size]) || Tab <- Tabs] end,
     ok = erpc:call(B, supervisor, terminate_child, [mnemon_root, client]),
     {ok, _} = erpc:call(B, supervisor, restart_child, [mnemon_root, client]),

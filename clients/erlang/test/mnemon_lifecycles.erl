@@ -16,7 +16,7 @@ run(Db, Apps, Steps) ->
     stopped = mnesia:stop(),
     [stopped = erpc:call(App, Db, stop, []) || App <- Apps],
     ok = erpc:call(hd(Apps), Db, delete_schema, [Apps]),
-    [{Call, result(erpc:call(Node, fun() -> catch call(Db, Call) end))} || {Node, Call} <- Steps(Apps)].
+    [{Call, result(erpc:call(Node, fun() -> mnemon_suite:caught(fun() -> call(Db, Call) end) end))} || {Node, Call} <- Steps(Apps)].
 
 call(Db, {application, Function}) -> application:Function(Db);
 call(Db, {lists, Item, Element}) -> lists:member(Element, Db:system_info(Item));

@@ -53,7 +53,7 @@ own_conflict() ->
 
 %% Runs calls of the form {Function, Argument...} in order.
 calls(Db, Calls) ->
-    [{Name, catch apply(Db, Name, Args)} || Call <- Calls, [Name | Args] <- [tuple_to_list(Call)]].
+    [{Name, mnemon_suite:caught(fun() -> apply(Db, Name, Args) end)} || Call <- Calls, [Name | Args] <- [tuple_to_list(Call)]].
 
 errors(Db, _Nodes) ->
     {atomic, ok} = Db:create_table(e, []),
@@ -201,7 +201,7 @@ contention(Db, Nodes) ->
     {atomic, ok} = Db:create_table(c, [{ram_copies, Nodes}]),
     Add = fun(Key) -> Db:write({c, Key, 1 + lists:sum([N || {_, _, N} <- Db:wread({c, Key})])}) end,
     Nested = fun() -> Db:transaction(Add, [b]) end,
-    Both = fun() -> Add(a), case Db of mnemon -> catch Nested(); mnesia -> Nested() end end,
+    Both = fun() -> Add(a), case Db of mnemon -> mnemon_suite:caught(Nested); mnesia -> Nested() end end,
     Work = fun() -> [{atomic, _} = Db:sync_transaction(Both) || _ <- lists:seq(1, 10)] end,
     Workers = [spawn_monitor(Work) || _ <- lists:seq(1, 4)],
     Exits = [receive {'DOWN', Monitor, _, _, Reason} -> Reason end || {_, Monitor} <- Workers],

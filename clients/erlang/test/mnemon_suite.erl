@@ -4,7 +4,7 @@
 %%   erl -name test@127.0.0.1 -setcookie COOKIE -noshell -pa EBIN -run mnemon_suite main SEED PROGRAMS NODE...
 -module(mnemon_suite).
 
--export([main/1, same/3, eventually/1]).
+-export([main/1, same/3, eventually/1, caught/1, passes/2]).
 
 -define(MODULES, [mnemon_scenarios, mnemon_locking, mnemon_bulk, mnemon_files, mnemon_mirroring, mnemon_joining,
                   mnemon_lifecycles, mnemon_membership]).
@@ -35,12 +35,18 @@ same(What, Expected, Found) ->
 eventually(Test) -> eventually(Test, 2000).
 
 eventually(Test, Checks) ->
-    case catch Test() of
+    case caught(Test) of
         true -> ok;
         Other when Checks =:= 0 -> error({never, Other});
         _ -> receive after 10 -> eventually(Test, Checks - 1) end
     end.
 
+%% The result of a function, or its exception as a term.
+-spec caught(fun(() -> term())) -> term().
+caught(Fun) ->
+    try Fun() catch throw:Value -> Value; exit:Reason -> {'EXIT', Reason}; error:Reason:Stack -> {'EXIT', {Reason, Stack}} end.
+
+-spec passes(atom(), fun(() -> term())) -> boolean().
 passes(Name, Test) ->
     try timer:tc(Test) of
         {Micros, _} ->

@@ -17,6 +17,7 @@ mod config;
 mod ctl;
 mod descriptors;
 mod erlang;
+mod erlang_port;
 mod error;
 mod fetch;
 mod help;
@@ -51,7 +52,13 @@ fn main() -> ExitCode {
     mnemon_allocator::keep_freed_memory();
     // `bench`, `fetch` and `lab` open many connections. Only `serve` needs to know the limit, and checks it itself.
     drop(rlimit::increase_nofile_limit(u64::MAX));
-    let outcome = match arguments::parse(std::env::args_os()) {
+    let words: Vec<_> = std::env::args_os().collect();
+    if let [_, command, directory] = &*words
+        && command == erlang_port::COMMAND
+    {
+        return finish(erlang_port::run(directory.as_ref()).map(|()| ExitCode::SUCCESS));
+    }
+    let outcome = match arguments::parse(words) {
         Parsed::Serve(settings) => serve::run(settings),
         Parsed::Config(question, settings) => config::run(&question, &settings),
         Parsed::Ctl(question) => ctl::run(&question),

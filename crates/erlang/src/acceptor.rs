@@ -88,8 +88,7 @@ async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
 async fn serve(acceptor: Arc<Acceptor>, mut stream: TcpStream) -> ExitReason {
     let from = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |addr| addr.to_string());
     let greeted =
-        timeout(HANDSHAKE_WITHIN, handshake::accept(&mut stream, &acceptor.connections.service().identity))
-            .await;
+        timeout(HANDSHAKE_WITHIN, handshake::accept(&mut stream, &acceptor.connections.identity)).await;
     let name = match greeted.unwrap_or_else(|late| Err(late.into())) {
         Ok(name) => name,
         Err(cause) => {

@@ -12,11 +12,13 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 
+use crate::handshake::Identity;
 use crate::peer::{self, ConnectionLimits};
 use crate::service::Service;
 
 /// State shared by all connections.
 pub(crate) struct Connections {
+    pub(crate) identity: Identity,
     service: Arc<Service>,
     connection_limits: ConnectionLimits,
     opened: AtomicU64,
@@ -41,13 +43,13 @@ struct Connection {
 }
 
 impl Connections {
-    pub(crate) fn new(service: Arc<Service>, connection_limits: ConnectionLimits) -> Self {
+    pub(crate) fn new(
+        identity: Identity,
+        service: Arc<Service>,
+        connection_limits: ConnectionLimits,
+    ) -> Self {
         let changes = watch::Sender::new(0);
-        Self { service, connection_limits, opened: AtomicU64::new(0), changes }
-    }
-
-    pub(crate) fn service(&self) -> &Service {
-        &self.service
+        Self { identity, service, connection_limits, opened: AtomicU64::new(0), changes }
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<String, Connection>> {

@@ -42,7 +42,7 @@ async fn maintain_connection(dialling: Dialer) -> ExitReason {
     loop {
         // The remote node may already have connected to this one.
         connections.wait_until_disconnected(node.as_str()).await;
-        match timeout(WITHIN, connect(&connections.service().identity, node, dialling.epmd_port))
+        match timeout(WITHIN, connect(&connections.identity, node, dialling.epmd_port))
             .await
             .unwrap_or_else(|late| Err(late.into()))
         {

@@ -11,6 +11,7 @@
 //! | `handshake`, `cookie`, `epmd`, `registration`, `acceptor`, `dialling` | authentication and node discovery |
 //! | `frames`, `signal`, `envelope`, `encoding` | bytes ↔ signals; Erlang identifiers are carried as opaque bytes |
 //! | `connections`, `peer`, `queue`, `job`, `permits`, `outbox`, `monitors` | one connected node: its requests, their order, replies and monitors |
+//! | `port` | the same for a VM that runs this process as a port program |
 //! | `service`, `functions` | the registered names and callable functions |
 //! | `client`, `encoded` | the other direction: a client that calls an Erlang node, and its terms |
 //! | `tables`, `read`, `write`, `search`, `page`, `transaction`, `subscriptions`, `sweeper`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
@@ -63,6 +64,7 @@ mod outbox;
 mod page;
 mod peer;
 mod permits;
+mod port;
 mod queue;
 mod read;
 mod reason;
@@ -89,5 +91,6 @@ pub use encoded::Encoded;
 pub use error::ErlangError;
 pub use functions::Functions;
 pub use node_name::NodeName;
+pub use port::serve_port;
 pub use rights::{Everything, Nothing, Rights};
 pub use server::{ErlangConfig, ErlangServer};

@@ -253,11 +253,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+    use crate::encoding;
     use crate::functions::Functions;
-    use crate::handshake::Identity;
     use crate::rights::Everything;
     use crate::tables::Tables;
-    use crate::{Cookie, encoding};
 
     const CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits {
         read_timeout: Duration::from_secs(60),
@@ -272,8 +271,7 @@ mod tests {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         catalog.admin().create(Schema::builder("t").build().unwrap()).await.unwrap();
         let tables = Tables::new(catalog, Arc::new(Everything), 1 << 20);
-        let identity = Identity::new("m@b".parse().unwrap(), Cookie::new("secret").unwrap()).unwrap();
-        Arc::new(Service::new(identity, tables, Functions::default(), Limits::default()))
+        Arc::new(Service::new(("m@b", 0x100), tables, Functions::default(), Limits::default()))
     }
 
     /// The bytes sent by a node that monitors a table, queries it, calls a function and disconnects.

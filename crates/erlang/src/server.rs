@@ -27,6 +27,8 @@ use crate::tables::Tables;
 /// The number of restarts tolerated within [`RESTARTS_WITHIN`]. No child depends on another child's state.
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
+/// The default limit on a message and on a reply.
+pub(crate) const DEFAULT_MAX_BYTES: usize = 64 << 20;
 
 /// The server configuration, including limits on the resources that Erlang nodes can use.
 #[derive(Clone, Debug)]
@@ -67,8 +69,8 @@ impl ErlangConfig {
             connect: Vec::new(),
             functions: Functions::default(),
             max_nodes: 1_024,
-            max_message_bytes: 64 << 20,
-            max_answer_bytes: 64 << 20,
+            max_message_bytes: DEFAULT_MAX_BYTES,
+            max_answer_bytes: DEFAULT_MAX_BYTES,
             tick_time: Duration::from_secs(60),
         }
     }
@@ -106,14 +108,15 @@ impl ErlangServer {
         let tables = Tables::new(catalog, rights, config.max_answer_bytes);
         let limits = Limits { bytes: config.max_message_bytes, ..Limits::default() };
         let identity = Identity::new(config.name, config.cookie)?;
-        let service = Arc::new(Service::new(identity, tables, config.functions, limits));
+        let origin = (identity.name.as_str(), identity.creation);
+        let service = Arc::new(Service::new(origin, tables, config.functions, limits));
         let connection_limits = ConnectionLimits {
             read_timeout: config.tick_time + config.tick_time / 4,
             write_within: config.tick_time,
             idle: config.tick_time / 4,
             max_message_bytes: config.max_message_bytes,
         };
-        let connections = Arc::new(Connections::new(service.clone(), connection_limits));
+        let connections = Arc::new(Connections::new(identity, service.clone(), connection_limits));
         let dial = |node| Dialer { node, epmd_port: config.epmd.port(), connections: connections.clone() };
         let dialling = config.connect.into_iter().map(dial).collect();
         let acceptor = Arc::new(Acceptor { listener, connections, admitted: AtomicU64::new(0) });

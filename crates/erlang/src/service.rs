@@ -11,7 +11,6 @@ use tokio::sync::Semaphore;
 use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::functions::Functions;
-use crate::handshake::Identity;
 use crate::observation::Request;
 use crate::permits::Permits;
 use crate::reason::Reason;
@@ -32,7 +31,8 @@ const FIRST_PROCESS: u32 = 1_000;
 
 /// State shared by all connections.
 pub(crate) struct Service {
-    pub(crate) identity: Identity,
+    /// The node name and creation number in the pids of this node.
+    origin: (String, u32),
     pub(crate) tables: Tables,
     pub(crate) functions: Functions,
     pub(crate) limits: Limits,
@@ -51,18 +51,32 @@ pub(crate) enum CallResult {
 }
 
 impl Service {
-    pub(crate) fn new(identity: Identity, tables: Tables, functions: Functions, limits: Limits) -> Self {
-        let own = encoding::pid(identity.name.as_str(), 1, identity.creation);
+    pub(crate) fn new(
+        (name, creation): (&str, u32),
+        tables: Tables,
+        functions: Functions,
+        limits: Limits,
+    ) -> Self {
+        let own = encoding::pid(name, 1, creation);
         let (long_requests, processes) =
             (Arc::new(Semaphore::new(LONG_REQUESTS)), AtomicU32::new(FIRST_PROCESS));
         let permits = Permits::default();
-        Self { identity, tables, functions, limits, long_requests, permits, own, processes }
+        Self {
+            origin: (name.to_owned(), creation),
+            tables,
+            functions,
+            limits,
+            long_requests,
+            permits,
+            own,
+            processes,
+        }
     }
 
     /// Allocates a pid for a function call.
     pub(crate) fn new_process(&self) -> Vec<u8> {
         let number = self.processes.fetch_add(1, Relaxed).max(FIRST_PROCESS);
-        encoding::pid(self.identity.name.as_str(), number, self.identity.creation)
+        encoding::pid(&self.origin.0, number, self.origin.1)
     }
 
     /// Whether a process of this name can be called.

@@ -14,7 +14,7 @@ pub(crate) fn child(service: Arc<Service>) -> ChildSpec {
     ChildSpec::process("sweeper", "erlang::Sweeper", move |_| run(service.clone())).shutdown(Shutdown::Brutal)
 }
 
-async fn run(service: Arc<Service>) -> ExitReason {
+pub(crate) async fn run(service: Arc<Service>) -> ExitReason {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         service.tables.attempts.sweep();

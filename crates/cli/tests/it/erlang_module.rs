@@ -1,4 +1,4 @@
-//! Runs the tests in `clients/erlang/test` against three nodes.
+//! Runs the tests in `clients/erlang/test` against three nodes, and against the node that the client starts itself.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,6 +8,7 @@ use mnemon_testkit::{Seed, scaled};
 use crate::beam::{Epmd, NO_BUSY_WAIT, has_program};
 use crate::data::place;
 use crate::erlang::start_cluster;
+use crate::process::binary;
 use crate::tidy::workspace;
 
 const NODES: [&str; 3] = ["n1@127.0.0.1", "n2@127.0.0.1", "n3@127.0.0.1"];
@@ -46,7 +47,7 @@ fn run_main(place: &Path, epmd: &Epmd, module: &str, arguments: &[u64]) {
     run(place, command.args(arguments.iter().map(u64::to_string)).args(NODES));
 }
 
-/// Both parts share one compilation and one cluster, which are most of the cost.
+/// The parts share one compilation and one cluster, which are most of the cost.
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
 fn the_erlang_module_matches_mnesia_and_both_clients_avoid_a_frozen_node() {
@@ -59,4 +60,7 @@ fn the_erlang_module_matches_mnesia_and_both_clients_avoid_a_frozen_node() {
     compile(&place);
     run_main(&place, &epmd, "mnemon_suite", &[seed.random(0).next(), scaled(60, 3_000)]);
     run_main(&place, &epmd, "mnemon_failover", &[cluster.node(0).id().into()]);
+    let mut unnamed = Command::new("erl");
+    unnamed.env("ERL_EPMD_PORT", epmd.address.port().to_string()).args(["-noshell", "-pa"]).arg(&place);
+    run(&place, unnamed.args(["-run", "mnemon_standalone", "main"]).arg(binary().get_program()));
 }
