@@ -13,6 +13,7 @@
 -define(MAX_DIRTY_CONFLICTS, 10).
 %% A transaction whose failed attempt took this long locks what it reads. A retry loop would not wait for it.
 -define(SLOW_MS, 1000).
+-define(MAX_TURNS, 8).
 -define(STATE, [?MODULE, mnemon_attempt, mnemon_locks, mnemon_writes, mnemon_loan]).
 
 -spec mode() -> mode().
@@ -84,13 +85,17 @@ outermost(Fun, Args, Retries, Locking) ->
 retry(Fun, Args, Retries, Number, Open) ->
     Started = erlang:monotonic_time(millisecond),
     case attempt(Fun, Args, Open) of
-        {conflict, _, Loop} when Retries =< 1 ->
+        {conflict, _, Loop, _} when Retries =< 1 ->
             mnemon_attempt:close(Loop),
             {aborted, nomore};
-        {conflict, Limit, Loop} ->
+        {conflict, Limit, Loop, Updated} ->
             mnemon_system:count(transaction_restarts),
             _ = erlang:monotonic_time(millisecond) - Started >= ?SLOW_MS andalso mnemon_locks:lock_all_reads(),
-            retry(Fun, Args, decrement(min(Retries, Limit)), Number + 1, await_turn(Number, Loop));
+            Turns = [Id || Number =:= 1, not mnemon_locks:has_locks(), Id <- Updated],
+            mnemon_turns:take(Turns),
+            try retry(Fun, Args, decrement(min(Retries, Limit)), Number + 1, await_turn(Number, Loop))
+            after mnemon_turns:release(Turns)
+            end;
         Outcome ->
             Outcome
     end.
@@ -123,9 +128,15 @@ attempt(Fun, Args, Open) ->
     mnemon_loan:finish(),
     HasConflict = mnemon_attempt:has_conflict(),
     Limit = case HasConflict andalso is_conflict_dirty() of true -> ?MAX_DIRTY_CONFLICTS; false -> infinity end,
+    Updated = [Id || HasConflict, Id <- updated()],
     Loop = mnemon_attempt:finish(),
     mnemon_writes:finish(),
-    case HasConflict of true -> {conflict, Limit, Loop}; false -> Outcome end.
+    case HasConflict of true -> {conflict, Limit, Loop, Updated}; false -> Outcome end.
+
+%% Some of the records that the attempt has both read and written, in the order in which all take their turns.
+updated() ->
+    Written = [{Wire, mnemon_writes:key(Change)} || {Wire, Change} <- mnemon_writes:steps()],
+    lists:sublist(lists:usort([Id || {Wire, Key} = Id <- Written, mnemon_attempt:recall(Wire, {read, Key}) =/= error]), ?MAX_TURNS).
 
 %% A transaction that has yielded to another one has no locks.
 is_conflict_dirty() ->

@@ -37,7 +37,11 @@ stop_both() ->
 resume() ->
     load(),
     case application:ensure_started(mnemon_client) of
-        ok -> _ = supervisor:restart_child(?ROOT, client), ok;
+        ok ->
+            case supervisor:restart_child(?ROOT, client) of
+                {error, Reason} when not is_atom(Reason) -> {error, Reason};
+                _ -> ok
+            end;
         Error -> Error
     end.
 
@@ -93,6 +97,7 @@ init(client) ->
     mnemon_commit:choose_client_id(),
     {ok, {#{}, [#{id => port, start => {mnemon_port, start_link, []}},
                 #{id => events, start => {mnemon_events, start_link, []}},
+                #{id => turns, start => {mnemon_turns, start_link, []}},
                 #{id => members, start => {mnemon_members, start_link, []}},
                 #{id => volatile, start => {mnemon_volatile, start_link, []}},
                 supervisor(mirrors, mnemon_mirrors)]}};

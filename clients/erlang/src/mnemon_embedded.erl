@@ -6,9 +6,6 @@
 
 -export([is_used/0, check_alone/2, executable/0, create_schema/1, has_schema/0, with_node/2, prepare/0]).
 
-%% The nodes of a create_schema/1 that has not reached the embedded node yet.
--define(WANTED_SCHEMA, {?MODULE, mnemon_system:info(directory)}).
-
 -spec is_used() -> boolean().
 is_used() -> mnemon_app:setting(nodes, []) =:= [].
 
@@ -39,12 +36,23 @@ on_path(false) ->
 on_path(Found) ->
     Found.
 
-%% Only remembers the call. The program may still pass the nodes of a cluster to start/1, and then needs no directory.
+%% Leaves a note for the embedded node, or removes it. The program may still pass the nodes of a cluster to start/1, so an
+%% unusable directory is no error yet.
 -spec create_schema([node()]) -> ok.
-create_schema(Nodes) -> persistent_term:put(?WANTED_SCHEMA, Nodes).
+create_schema([]) ->
+    _ = is_used() andalso file:delete(note()),
+    ok;
+create_schema(Nodes) ->
+    _ = filelib:ensure_dir(note()),
+    _ = file:write_file(note(), term_to_binary(Nodes)),
+    ok.
 
 -spec has_schema() -> boolean().
-has_schema() -> persistent_term:get(?WANTED_SCHEMA, []) =/= [].
+has_schema() -> wanted() =/= [].
+
+wanted() -> case file:read_file(note()) of {ok, <<_, _/binary>> = Nodes} -> binary_to_term(Nodes); _ -> [] end.
+
+note() -> filename:join(mnemon_system:info(directory), "mnemon-schema").
 
 %% Runs a function that sends requests, also while the client is stopped. Runs IfNew instead if that would create the
 %% embedded node's directory.
@@ -54,19 +62,15 @@ with_node(Run, IfNew) ->
     case is_used() andalso not mnemon_app:is_running() of
         false -> Run();
         true when not HasData -> IfNew();
-        true ->
-            case mnemon_port:start_link() of
-                {ok, Pid} -> try Run() after unlink(Pid), gen_server:stop(Pid) end;
-                {error, {already_started, _}} -> Run()
-            end
+        true -> mnemon_port:borrow(Run)
     end.
 
 %% Runs when the node has started, before all other requests. Every application node that it lists has ended.
 -spec prepare() -> ok.
 prepare() ->
-    Wanted = persistent_term:get(?WANTED_SCHEMA, []),
+    Wanted = wanted(),
     check_alone(create_schema, Wanted),
-    {Types, Defs} = {mnemon_nodes:types(), mnemon_table:all()},
+    {Types, Defs} = {mnemon_nodes:types(), [mnemon_table:describe(Wire) || Wire <- mnemon_table:wire_names()]},
     IsOnDisk = lists:member(disc_copies, maps:values(Types)) orelse
         [Storage || #{replicas := Replicas} <- Defs, {_, Storage} <- Replicas, Storage =/= ram] =/= [],
     case IsOnDisk of
@@ -75,14 +79,16 @@ prepare() ->
         false -> mnemon_nodes:remove(maps:keys(Types))
     end,
     _ = Wanted =:= [] orelse mnemon_nodes:admit(#{node() => disc_copies}),
-    _ = persistent_term:erase(?WANTED_SCHEMA),
-    ok.
+    create_schema([]).
 
 %% Takes the place of the name that this VM had at an earlier start.
 succeed(Old, Type, Defs) ->
     mnemon_nodes:admit(#{node() => Type}),
-    Rename = fun(#{holders := Holders} = Def) ->
-        Def#{holders := maps:merge(#{node() => map_get(Old, Holders)}, maps:remove(Old, Holders))}
-    end,
-    _ = [mnemon_holders:update(Tab, Rename) || #{name := Tab, holders := #{Old := _}} <- Defs],
+    _ = [rename(Old, Def) || #{holders := #{Old := _}} = Def <- Defs],
     mnemon_nodes:put_node(Old, nil).
+
+%% Unlike a withdrawal, this keeps the table's local content.
+rename(Old, #{name := Tab}) ->
+    #{wire := Wire, annotation := Before, holders := Holders} = Def = mnemon_table:describe(Tab),
+    Renamed = Def#{holders := maps:merge(#{node() => map_get(Old, Holders)}, maps:remove(Old, Holders))},
+    mnemon_rpc:value(Tab, mnemon_rpc:call(schema, {change_table_annotation, Wire, Before, mnemon_table:annotation(Renamed)})).

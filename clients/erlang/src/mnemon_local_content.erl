@@ -58,7 +58,10 @@ is_content(Name) -> lists:prefix(?PREFIX, atom_to_list(Name)).
 
 name(Def, Node) -> list_to_atom(prefix(Def) ++ suffix(Node)).
 
-suffix(Node) -> binary_to_list(mnemon_names:hash(atom_to_binary(Node))).
+%% The VM of an embedded node may have another name at each start.
+suffix(Node) ->
+    Owner = case mnemon_embedded:is_used() of true -> embedded; false -> Node end,
+    binary_to_list(mnemon_names:hash(atom_to_binary(Owner))).
 
 %% The cookie keeps a new table from inheriting the content of a dropped one.
 prefix(#{cookie := {{Time, Unique, _}, _}}) -> lists:concat([?PREFIX, Time, ".", abs(Unique), "."]).

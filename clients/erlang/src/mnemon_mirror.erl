@@ -85,13 +85,14 @@ reload(Tab) ->
 %% Starts the mirrors of the existing tables, as soon as a node replies.
 -spec start_all() -> {ok, pid()} | ignore.
 start_all() ->
-    case not mnemon_embedded:is_used() andalso mnemon_app:setting(local_reads, false) of
+    case mnemon_app:setting(local_reads, false) of
         true -> {ok, spawn_link(fun fetch_all/0)};
         _ -> ignore
     end.
 
 fetch_all() ->
-    try [try_fetch(Tab) || Tab <- mnemon_table:names()]
+    %% This must not start an embedded node, because the program may still configure a cluster.
+    try _ = mnemon_embedded:is_used() andalso mnemon:abort(embedded), [try_fetch(Tab) || Tab <- mnemon_table:names()]
     catch exit:{aborted, _} -> timer:sleep(?RETRY_MS), fetch_all()
     end.
 

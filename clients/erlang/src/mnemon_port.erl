@@ -7,7 +7,7 @@
 -module(mnemon_port).
 -behaviour(gen_server).
 
--export([start_link/0, open/0, send/2]).
+-export([start_link/0, borrow/1, open/0, send/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -dialyzer({no_improper_lists, close/1}).
@@ -26,7 +26,21 @@
 }).
 
 -spec start_link() -> gen_server:start_ret().
-start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+start_link() -> exclusively(fun start_server/0).
+
+%% Runs a function that sends requests while the client is stopped.
+-spec borrow(fun(() -> Result)) -> Result.
+borrow(Run) ->
+    exclusively(fun() ->
+        case start_server() of
+            {ok, Pid} -> try Run() after unlink(Pid), gen_server:stop(Pid) end;
+            {error, {already_started, _}} -> Run()
+        end
+    end).
+
+start_server() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+exclusively(Run) -> global:trans({?MODULE, self()}, Run, [node()]).
 
 %% Starts the node unless it is running.
 -spec open() -> {ok, port()} | {error, {atom(), term()}}.
@@ -88,9 +102,11 @@ terminate(_Reason, #state{port = Port}) -> close(Port).
 
 start() ->
     mnemon_embedded:check_alone(extra_db_nodes, mnemon_app:setting(extra_db_nodes, [])),
-    {Executable, Arguments} = {mnemon_embedded:executable(), ["erlang-port", mnemon_system:info(directory)]},
+    {Executable, Directory} = {mnemon_embedded:executable(), mnemon_system:info(directory)},
+    %% The default depends on the working directory and the node name, which may change before a restart.
+    _ = try ets:insert(mnemon_cache, {directory, Directory}) catch error:badarg -> is_borrowed end,
     Fail = fun(Cause) -> mnemon:abort({embedded_node, lists:flatten(io_lib:format("~ts: ~ts", [Executable, Cause]))}) end,
-    Port = try open_port({spawn_executable, Executable}, [{args, Arguments}, {packet, 4}, binary])
+    Port = try open_port({spawn_executable, Executable}, [{args, ["erlang-port", Directory]}, {packet, 4}, binary])
     catch error:Posix -> Fail(file:format_error(Posix))
     end,
     receive

@@ -217,6 +217,7 @@ is_available(Tab) ->
             IsChecked = try mnemon_volatile:await(?WAIT_STEP_MS) =:= ok catch exit:{aborted, _} -> false end,
             _ = IsChecked andalso try mnemon_table:lookup(Tab) catch exit:{aborted, _} -> unavailable end,
             IsChecked andalso mnemon_mirror:await(Tab, ?WAIT_STEP_MS);
-        {error, {no_permission, _} = Reason} -> mnemon:abort(Reason);
+        {error, {Code, _} = Reason} when Code =:= no_permission; Code =:= embedded_node; Code =:= bad_config ->
+            mnemon:abort(Reason);
         {error, _} -> false
     end.

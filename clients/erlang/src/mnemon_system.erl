@@ -36,7 +36,10 @@ item(running_db_nodes) -> mnemon_members:running();
 item(use_dir) -> mnemon_nodes:has_schema();
 %% Only the embedded node stores data in it.
 item(directory) ->
-    filename:absname(mnemon_app:setting(dir, application:get_env(mnesia, dir, "Mnesia." ++ atom_to_list(node()))));
+    try ets:lookup_element(mnemon_cache, directory, 2)
+    catch error:badarg ->
+        filename:absname(mnemon_app:setting(dir, application:get_env(mnesia, dir, "Mnesia." ++ atom_to_list(node()))))
+    end;
 item(version) -> element(2, application:get_key(mnemon_client, vsn));
 item(tables) -> mnemon_table:names() ++ [schema];
 item(local_tables) ->

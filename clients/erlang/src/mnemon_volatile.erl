@@ -47,8 +47,11 @@ await(Timeout) ->
         Aborted -> exit(Aborted)
     end.
 
--spec init([]) -> {ok, state()}.
-init([]) -> {ok, erlang:monotonic_time(millisecond) + ?START_MS}.
+%% A program may configure its nodes later. Its check is then late.
+-spec init([]) -> {ok, state(), timeout()}.
+init([]) ->
+    Allowed = case mnemon_embedded:is_used() of true -> 0; false -> ?START_MS end,
+    {ok, erlang:monotonic_time(millisecond) + Allowed, ?RETRY_MS}.
 
 -spec handle_call(check, gen_server:from(), state()) -> {reply, true, state()} | {reply, tuple(), state(), timeout()}.
 handle_call(check, _From, StartEnd) ->
@@ -63,8 +66,9 @@ handle_cast(_Request, State) -> {noreply, State, ?RETRY_MS}.
 
 -spec handle_info(term(), state()) -> {noreply, state()} | {noreply, state(), timeout()}.
 handle_info(_Message, StartEnd) ->
-    try is_in_use() orelse mnemon_embedded:is_used() orelse check_all(StartEnd) of
-        true -> {noreply, StartEnd}
+    try is_in_use() orelse not mnemon_embedded:is_used() andalso check_all(StartEnd) of
+        true -> {noreply, StartEnd};
+        false -> {noreply, StartEnd, ?RETRY_MS}
     catch
         exit:{aborted, _} -> {noreply, StartEnd, ?RETRY_MS}
     end.

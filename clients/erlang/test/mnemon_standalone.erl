@@ -58,17 +58,22 @@ no_program() ->
     true = string:find(Text, mnemon:system_info(directory)) =/= nomatch,
     no = mnemon:system_info(is_running).
 
+%% Writers of one record take turns, and their writes outlast the node, although the working directory has changed.
 crash() ->
     ok = mnemon:start(),
     {atomic, ok} = mnemon:create_table(t, [{disc_copies, [node()]}]),
-    Add = fun() -> mnemon:write({t, 1, 1 + lists:sum([N || {t, 1, N} <- mnemon:wread({t, 1})])}) end,
+    Runs = counters:new(1, []),
+    Add = fun() -> counters:add(Runs, 1, 1), mnemon:write({t, 1, 1 + lists:sum([N || {t, 1, N} <- mnemon:wread({t, 1})])}) end,
     Writers = [spawn_monitor(fun() -> exit(mnemon:transaction(Add)) end) || _ <- lists:seq(1, 20)],
     [receive {'DOWN', Ref, _, _, Result} -> {atomic, ok} = Result end || {_, Ref} <- Writers],
+    true = counters:get(Runs, 1) =< 3 * 20,
+    ok = file:set_cwd(mnemon:system_info(directory)),
     {ok, Port} = mnemon_port:open(),
     Monitor = monitor(port, Port),
     kill(element(2, erlang:port_info(Port, os_pid))),
     receive {'DOWN', Monitor, _, _, _} -> ok end,
-    mnemon_suite:eventually(fun() -> mnemon:dirty_read(t, 1) =:= [{t, 1, 20}] end).
+    mnemon_suite:eventually(fun() -> mnemon:dirty_read(t, 1) =:= [{t, 1, 20}] end),
+    ok = file:set_cwd("..").
 
 %% The next VM has another name, and can start only once the node of the killed one has ended.
 killed_vm(Executable) ->
@@ -77,8 +82,11 @@ killed_vm(Executable) ->
     ok = peer:call(Peer, mnemon, start, [[{executable, Executable}, {dir, mnemon:system_info(directory)}]], 60000),
     {atomic, ok} = peer:call(Peer, mnemon, create_table, [t, [{disc_copies, [Name]}]], 60000),
     ok = peer:call(Peer, mnemon, dirty_write, [{t, 1, kept}], 60000),
+    {atomic, ok} = peer:call(Peer, mnemon, create_table, [own, [{disc_copies, [Name]}, {local_content, true}]], 60000),
+    ok = peer:call(Peer, mnemon, dirty_write, [{own, 1, kept}], 60000),
     kill(peer:call(Peer, os, getpid, [])),
     ok = mnemon:start(),
+    [{own, 1, kept}] = mnemon:dirty_read(own, 1),
     Self = [node()],
     {[{t, 1, kept}], Self, Self} = {mnemon:dirty_read(t, 1), mnemon:table_info(t, disc_copies), mnemon:system_info(db_nodes)}.
 
