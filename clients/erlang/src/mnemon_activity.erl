@@ -90,8 +90,10 @@ retry(Fun, Args, Retries, Number, Open) ->
             {aborted, nomore};
         {conflict, Limit, Loop, Updated} ->
             mnemon_system:count(transaction_restarts),
-            _ = erlang:monotonic_time(millisecond) - Started >= ?SLOW_MS andalso mnemon_locks:lock_all_reads(),
             Turns = [Id || Number =:= 1, not mnemon_locks:has_locks(), Id <- Updated],
+            %% In a burst, the first attempt is slow only because of the others.
+            IsSlow = Turns =:= [] andalso erlang:monotonic_time(millisecond) - Started >= ?SLOW_MS,
+            _ = IsSlow andalso mnemon_locks:lock_all_reads(),
             mnemon_turns:take(Turns),
             try retry(Fun, Args, decrement(min(Retries, Limit)), Number + 1, await_turn(Number, Loop))
             after mnemon_turns:release(Turns)
