@@ -8,7 +8,14 @@
 
 %% Changed has the new attributes, and may have a new record name.
 -spec run(mnemon_table:definition(), term(), map()) -> mnemon_rpc:reply().
-run(#{name := Tab, wire := Wire, index := Indexed, annotation := Annotation} = Def, Fun, Changed) ->
+run(Def, Fun, Changed) ->
+    %% Some programs make this call at every start, and a transformation would make all subscribers lag.
+    case Fun =:= ignore andalso maps:merge(Def, Changed) =:= Def of
+        true -> ok;
+        false -> convert(Def, Fun, Changed)
+    end.
+
+convert(#{name := Tab, wire := Wire, index := Indexed, annotation := Annotation} = Def, Fun, Changed) ->
     #{attributes := Attributes} = Changed,
     Fun =:= ignore orelse is_function(Fun) orelse mnemon:abort({bad_type, Tab, Fun}),
     maps:foreach(fun(Name, Value) -> mnemon_options:check(Tab, {Name, Value}) end, Changed),

@@ -26,6 +26,9 @@ mirror(Other, [First, Second, _]) ->
     mnemon_suite:eventually(fun() -> ets:tab2list(m) =:= [{m, later, 1}] end),
     {atomic, ok} = mnemon:transform_table(m, fun({m, Key, N}) -> {m, Key, N, new} end, [key, val, added]),
     [{m, later, 1, new}] = ets:tab2list(m),
+    Version = mnemon:table_info(m, version),
+    {atomic, ok} = mnemon:transform_table(m, ignore, [key, val, added]),
+    Version = mnemon:table_info(m, version),
     {atomic, ok} = mnemon:del_table_copy(m, node()),
     mnemon_suite:eventually(fun() -> ets:whereis(m) =:= undefined end),
     [{m, later, 1, new}] = mnemon:dirty_read(m, later).
