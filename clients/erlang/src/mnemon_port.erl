@@ -10,7 +10,7 @@
 -export([start_link/0, borrow/1, open/0, send/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
--dialyzer({no_improper_lists, close/1}).
+-dialyzer([{no_improper_lists, close/1}, {no_return, prepare/1}]).
 
 -define(PORT, mnemon_embedded_node).
 %% The tags of the distribution protocol.
@@ -105,15 +105,17 @@ start() ->
     {Executable, Directory} = {mnemon_embedded:executable(), mnemon_system:info(directory)},
     %% The default depends on the working directory and the node name, which may change before a restart.
     _ = try ets:insert(mnemon_cache, {directory, Directory}) catch error:badarg -> is_borrowed end,
-    Fail = fun(Cause) -> mnemon:abort({embedded_node, lists:flatten(io_lib:format("~ts: ~ts", [Executable, Cause]))}) end,
     Port = try open_port({spawn_executable, Executable}, [{args, ["erlang-port", Directory]}, {packet, 4}, binary])
-    catch error:Posix -> Fail(file:format_error(Posix))
+    catch error:Posix -> fail(Executable, file:format_error(Posix))
     end,
     receive
         {Port, {data, <<>>}} -> Port;
-        {Port, {data, Text}} -> Fail(Text);
-        {'EXIT', Port, _} -> Fail("the program has ended; it must be Mnemon, and at least as new as this client")
+        {Port, {data, Text}} -> fail(Executable, Text);
+        {'EXIT', Port, _} -> fail(Executable, "the program has ended; it must be Mnemon, and at least as new as this client")
     end.
+
+-spec fail(file:filename_all(), unicode:chardata()) -> no_return().
+fail(Executable, Cause) -> mnemon:abort({embedded_node, lists:flatten(io_lib:format("~ts: ~ts", [Executable, Cause]))}).
 
 %% The preparation sends requests, so it needs a process of its own.
 prepare(#state{port = Port, is_prepared = false} = State) ->
