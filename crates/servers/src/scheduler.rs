@@ -114,6 +114,8 @@ impl Scheduler {
             return;
         }
         self.plan_pass(1, self.host.waits.total_pause());
+        // A node that has joined since the last tick may own the key.
+        self.update_owners();
         if self.owns(&entry) {
             self.start(entry).await;
         }
