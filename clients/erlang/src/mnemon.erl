@@ -135,7 +135,7 @@ change_table_majority(Tab, Flag) -> {aborted, {bad_type, Tab, {majority, Flag}}}
 -spec dump_log() -> dumped.
 dump_log() -> dumped.
 
-%% @doc Has no effect, because each commit is synced before its reply.
+%% @doc Has no effect. A cluster syncs each commit to disk before it replies.
 -spec sync_log() -> ok.
 sync_log() -> ok.
 

@@ -4,7 +4,8 @@
 %% the program would take these databases for one.
 -module(mnemon_embedded).
 
--export([is_used/0, check_alone/2, executable/0, create_schema/1, has_schema/0, with_node/2, prepare/0]).
+-export([is_used/0, check_alone/2, executable/0, with_node/2, prepare/0]).
+-export([request_schema/1, cancel_schema/0, is_schema_requested/0]).
 
 -spec is_used() -> boolean().
 is_used() -> mnemon_app:setting(nodes, []) =:= [].
@@ -36,23 +37,25 @@ on_path(false) ->
 on_path(Found) ->
     Found.
 
-%% Leaves a note for the embedded node, or removes it. The program may still pass the nodes of a cluster to start/1, so an
-%% unusable directory is no error yet.
--spec create_schema([node()]) -> ok.
-create_schema([]) ->
-    _ = is_used() andalso file:delete(note()),
-    ok;
-create_schema(Nodes) ->
-    _ = filelib:ensure_dir(note()),
-    _ = file:write_file(note(), term_to_binary(Nodes)),
+%% Records a create_schema/1 in a file, for the next start of the embedded node. The program may still pass the nodes of a
+%% cluster to start/1, so an unusable directory is no error yet.
+-spec request_schema([node()]) -> ok.
+request_schema(Nodes) ->
+    _ = filelib:ensure_dir(request_file()),
+    _ = file:write_file(request_file(), term_to_binary(Nodes)),
     ok.
 
--spec has_schema() -> boolean().
-has_schema() -> wanted() =/= [].
+-spec cancel_schema() -> ok.
+cancel_schema() ->
+    _ = is_used() andalso file:delete(request_file()),
+    ok.
 
-wanted() -> case file:read_file(note()) of {ok, <<_, _/binary>> = Nodes} -> binary_to_term(Nodes); _ -> [] end.
+-spec is_schema_requested() -> boolean().
+is_schema_requested() -> requested() =/= [].
 
-note() -> filename:join(mnemon_system:info(directory), "mnemon-schema").
+requested() -> case file:read_file(request_file()) of {ok, <<_, _/binary>> = Nodes} -> binary_to_term(Nodes); _ -> [] end.
+
+request_file() -> filename:join(mnemon_system:info(directory), "mnemon-schema").
 
 %% Runs a function that sends requests, also while the client is stopped. Runs IfNew instead if that would create the
 %% embedded node's directory.
@@ -68,8 +71,8 @@ with_node(Run, IfNew) ->
 %% Runs when the node has started, before all other requests. Every application node that it lists has ended.
 -spec prepare() -> ok.
 prepare() ->
-    Wanted = wanted(),
-    check_alone(create_schema, Wanted),
+    Requested = requested(),
+    check_alone(create_schema, Requested),
     {Types, Defs} = {mnemon_nodes:types(), [mnemon_table:describe(Wire) || Wire <- mnemon_table:wire_names()]},
     IsOnDisk = lists:member(disc_copies, maps:values(Types)) orelse
         [Storage || #{replicas := Replicas} <- Defs, {_, Storage} <- Replicas, Storage =/= ram] =/= [],
@@ -78,8 +81,8 @@ prepare() ->
         %% As in Mnesia, a schema in RAM ends with its node.
         false -> mnemon_nodes:remove(maps:keys(Types))
     end,
-    _ = Wanted =:= [] orelse mnemon_nodes:admit(#{node() => disc_copies}),
-    create_schema([]).
+    _ = Requested =:= [] orelse mnemon_nodes:admit(#{node() => disc_copies}),
+    cancel_schema().
 
 %% Takes the place of the name that this VM had at an earlier start.
 succeed(Old, Type, Defs) ->

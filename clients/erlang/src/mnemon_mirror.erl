@@ -90,10 +90,11 @@ start_all() ->
         _ -> ignore
     end.
 
+%% This must not start an embedded node, because the program may still configure a cluster.
 fetch_all() ->
-    %% This must not start an embedded node, because the program may still configure a cluster.
-    try _ = mnemon_embedded:is_used() andalso mnemon:abort(embedded), [try_fetch(Tab) || Tab <- mnemon_table:names()]
-    catch exit:{aborted, _} -> timer:sleep(?RETRY_MS), fetch_all()
+    case try not mnemon_embedded:is_used() andalso mnemon_table:names() catch exit:{aborted, _} -> false end of
+        false -> timer:sleep(?RETRY_MS), fetch_all();
+        Tabs -> lists:foreach(fun try_fetch/1, Tabs)
     end.
 
 try_fetch(Tab) -> try mnemon_table:fetch(Tab) catch _:_ -> unavailable end.

@@ -16,7 +16,7 @@ types() -> maps:from_list(mnemon_rpc:value(schema, mnemon_rpc:call(read, applica
 -spec has_schema() -> boolean().
 has_schema() ->
     IsListed = fun() -> maps:get(node(), types(), none) =:= disc_copies end,
-    mnemon_embedded:with_node(IsListed, fun mnemon_embedded:has_schema/0).
+    mnemon_embedded:with_node(IsListed, fun mnemon_embedded:is_schema_requested/0).
 
 %% Lists nodes that have copies of these types. As in Mnesia, a copy on disk implies a schema on disk.
 -spec admit(#{node() => mnemon:storage_type()}) -> ok.
@@ -35,8 +35,8 @@ create_schema(Nodes) ->
     mnemon_app:load(),
     %% Before start/1 has given the nodes of a cluster, a list with other nodes is no error yet.
     case mnemon_embedded:is_used() andalso is_list(Nodes) andalso Nodes =/= [node()] of
-        true -> mnemon_embedded:create_schema(Nodes);
-        false -> on_applications(Nodes, fun create_on/1, fun() -> mnemon_embedded:create_schema(Nodes) end)
+        true -> mnemon_embedded:request_schema(Nodes);
+        false -> on_applications(Nodes, fun create_on/1, fun() -> mnemon_embedded:request_schema(Nodes) end)
     end.
 
 create_on(Nodes) ->
@@ -59,8 +59,8 @@ on_applications(Nodes, Run, IfNew) ->
     try
         is_list(Nodes) andalso lists:all(fun is_atom/1, Nodes) orelse mnemon:abort({badarg, Nodes}),
         mnemon_embedded:check_alone(schema, Nodes),
-        %% This call replaces one that is only remembered.
-        mnemon_embedded:create_schema([]),
+        %% This call replaces an earlier one that has not reached the embedded node.
+        mnemon_embedded:cancel_schema(),
         mnemon_embedded:with_node(fun() -> Run(applications(Nodes)) end, IfNew)
     catch
         exit:{aborted, Reason} -> {error, Reason}

@@ -1,6 +1,6 @@
 //! Serves the Erlang VM that has started this process as a port program.
 //!
-//! The frames are those of the distribution protocol, without a handshake. The VM has all permissions.
+//! It uses the frames of the distribution protocol, but no handshake. The VM has all permissions.
 
 use std::io;
 use std::sync::Arc;
