@@ -253,9 +253,9 @@ read(Tab, Key) -> read(Tab, Key, read).
 
 %% @doc See {@link read/1}.
 -spec read(table(), term(), lock_kind()) -> [tuple()].
-read(Tab, Key, Lock) -> mnemon_records:read(mode(Tab, Lock), Tab, Key).
+read(Tab, Key, Lock) -> mnemon_records:read(lock_for(Tab, Lock, {key, Key}), Tab, Key).
 
-%% @doc Like {@link read/1}, for a record that the transaction will write.
+%% @doc Like {@link read/1}, but first takes the write lock on the key, so that other transactions on it wait.
 -spec wread({table(), term()}) -> [tuple()].
 wread({Tab, Key}) -> read(Tab, Key, write);
 wread(Oid) -> abort({bad_type, Oid}).
@@ -303,7 +303,7 @@ match_object(Pattern) -> match_object(table_of(Pattern), Pattern, read).
 
 %% @doc See {@link match_object/1}.
 -spec match_object(table(), tuple(), lock_kind()) -> [tuple()].
-match_object(Tab, Pattern, Lock) -> mnemon_search:match_object(mode(Tab, Lock), Tab, Pattern).
+match_object(Tab, Pattern, Lock) -> mnemon_search:match_object(lock_for(Tab, Lock, {pattern, Pattern}), Tab, Pattern).
 
 %% @doc Returns the next chunk of {@link select/4}.
 -spec select(mnemon_cursor:cursor() | '$end_of_table') -> mnemon_cursor:chunk().
@@ -315,11 +315,11 @@ select(Tab, Spec) -> select(Tab, Spec, read).
 
 %% @doc See {@link select/2}.
 -spec select(table(), ets:match_spec(), lock_kind()) -> list().
-select(Tab, Spec, Lock) -> mnemon_search:select(mode(Tab, Lock), Tab, Spec).
+select(Tab, Spec, Lock) -> mnemon_search:select(lock_for(Tab, Lock, {spec, Spec}), Tab, Spec).
 
 %% @doc Returns the first chunk of the results, and a continuation for {@link select/1}.
 -spec select(table(), ets:match_spec(), pos_integer(), lock_kind()) -> mnemon_cursor:chunk().
-select(Tab, Spec, Limit, Lock) -> mnemon_cursor:select(mode(Tab, Lock), Tab, Spec, Limit, next).
+select(Tab, Spec, Limit, Lock) -> mnemon_cursor:select(lock_for(Tab, Lock, {spec, Spec}), Tab, Spec, Limit, next).
 
 %% @doc Returns the next chunk of {@link select_reverse/4}.
 -spec select_reverse(mnemon_cursor:cursor() | '$end_of_table') -> mnemon_cursor:chunk().
@@ -331,11 +331,11 @@ select_reverse(Tab, Spec) -> select_reverse(Tab, Spec, read).
 
 %% @doc See {@link select_reverse/2}.
 -spec select_reverse(table(), ets:match_spec(), lock_kind()) -> list().
-select_reverse(Tab, Spec, Lock) -> mnemon_search:select_reverse(mode(Tab, Lock), Tab, Spec).
+select_reverse(Tab, Spec, Lock) -> mnemon_search:select_reverse(lock_for(Tab, Lock, {spec, Spec}), Tab, Spec).
 
 %% @doc Like {@link select/4}, but begins with the last key of an `ordered_set'.
 -spec select_reverse(table(), ets:match_spec(), pos_integer(), lock_kind()) -> mnemon_cursor:chunk().
-select_reverse(Tab, Spec, Limit, Lock) -> mnemon_cursor:select(mode(Tab, Lock), Tab, Spec, Limit, prev).
+select_reverse(Tab, Spec, Limit, Lock) -> mnemon_cursor:select(lock_for(Tab, Lock, {spec, Spec}), Tab, Spec, Limit, prev).
 
 %% @doc Returns the keys of a table.
 -spec all_keys(table()) -> list().
@@ -352,7 +352,7 @@ index_match_object(Pattern, Attribute) -> index_match_object(table_of(Pattern), 
 %% @doc See {@link index_match_object/2}.
 -spec index_match_object(table(), tuple(), attribute(), lock_kind()) -> [tuple()].
 index_match_object(Tab, Pattern, Attribute, Lock) ->
-    mnemon_search:index_match_object(mode(Tab, Lock), Tab, Pattern, Attribute).
+    mnemon_search:index_match_object(lock_for(Tab, Lock, table), Tab, Pattern, Attribute).
 
 %% @doc Returns the first key, or the atom `$end_of_table'.
 -spec first(table()) -> term().
@@ -376,7 +376,7 @@ foldl(Fun, Acc, Tab) -> foldl(Fun, Acc, Tab, read).
 
 %% @doc See {@link foldl/3}.
 -spec foldl(function(), term(), table(), lock_kind()) -> term().
-foldl(Fun, Acc, Tab, Lock) -> mnemon_cursor:fold(mode(Tab, Lock), Fun, Acc, Tab, next).
+foldl(Fun, Acc, Tab, Lock) -> mnemon_cursor:fold(lock_for(Tab, Lock, table), Fun, Acc, Tab, next).
 
 %% @doc Folds over all records, from the last key.
 -spec foldr(function(), term(), table()) -> term().
@@ -384,7 +384,7 @@ foldr(Fun, Acc, Tab) -> foldr(Fun, Acc, Tab, read).
 
 %% @doc See {@link foldr/3}.
 -spec foldr(function(), term(), table(), lock_kind()) -> term().
-foldr(Fun, Acc, Tab, Lock) -> mnemon_cursor:fold(mode(Tab, Lock), Fun, Acc, Tab, prev).
+foldr(Fun, Acc, Tab, Lock) -> mnemon_cursor:fold(lock_for(Tab, Lock, table), Fun, Acc, Tab, prev).
 
 %% @doc Returns a handle for QLC queries, which must run in an activity.
 -spec table(table()) -> qlc:query_handle().
@@ -715,6 +715,12 @@ report_event(Event) -> mnemon_events:notify(system, {mnesia_system_event, {mnesi
 
 mode(_Tab, Lock) when Lock =:= read; Lock =:= write; Lock =:= sticky_write -> mnemon_activity:mode();
 mode(Tab, Lock) -> abort({bad_type, Tab, Lock}).
+
+%% Like mode/2, and takes the lock that a read asks for.
+lock_for(Tab, Lock, Subject) ->
+    Mode = mode(Tab, Lock),
+    _ = Mode =:= transaction andalso mnemon_locks:for_read(Tab, Subject, Lock),
+    Mode.
 
 table_of(Record) when tuple_size(Record) > 2 -> element(1, Record);
 table_of(Other) -> abort({bad_type, Other}).

@@ -11,7 +11,7 @@
 
 -export([start/1, finish/0, id/0, read/2, remember/3, recall/2, commit/1, has_conflict/0, record_conflict/0]).
 -export([record_dirty_write/1, has_changed_own_reads/0, begin_retry/1, abandon/0, close/1]).
--export([without_cache/1, continue/1]).
+-export([forget_results/1, without_cache/1, continue/1]).
 -export_type([open/0, attempt/0]).
 
 %% An attempt that a node keeps open.
@@ -121,6 +121,12 @@ remember(Tab, Request, Result) ->
     #attempt{results = Results} = Attempt = get(?MODULE),
     store(Attempt#attempt{results = Results#{{Tab, Request} => Result}}).
 
+%% Sends the next reads of a table to a node, which notices if an earlier one is outdated.
+-spec forget_results(term()) -> ok.
+forget_results(Tab) ->
+    #attempt{results = Results} = Attempt = get(?MODULE),
+    store(Attempt#attempt{results = maps:filter(fun({Of, _}, _) -> Of =/= Tab end, Results)}).
+
 -spec recall(atom(), term()) -> {ok, term()} | error.
 recall(Tab, Request) -> maps:find({Tab, Request}, (get(?MODULE))#attempt.results).
 
@@ -143,7 +149,8 @@ after_commit({error, {Reason, _}} = Error, _Writes) ->
     _ = Reason =:= lock_lost andalso mnemon_locks:lose(),
     _ = Reason =:= conflict andalso record_conflict(),
     Error;
-after_commit(Reply, _Writes) ->
+after_commit(Reply, Writes) ->
+    _ = Writes =/= [] andalso mnemon_locks:forget(),
     Reply.
 
 send(#attempt{open = none, steps = Steps} = Attempt, Read) ->

@@ -33,8 +33,8 @@ send(Steps, Writes, Loop) ->
     end.
 
 submit(#{tables := Tabs, slot := Slot} = Commit, Loop, Sends) ->
-    Context = mnemon_locks:context(),
-    CacheKey = {groups, Tabs, is_map_key(locks, Context)},
+    Context = (mnemon_locks:context())#{unlock => true},
+    CacheKey = {groups, Tabs, lists:usort([place_of(Lock) || Lock <- maps:get(locks, Context, [])])},
     case groups(CacheKey, Context) of
         {ok, Groups} ->
             Client = ets:lookup_element(mnemon_cache, client_id, 2),
@@ -90,6 +90,9 @@ settle(Id, SentAt, Nodes) ->
             timer:sleep(?PAUSE_MS),
             settle(Id, SentAt, lists:delete(Node, Nodes) ++ [Node])
     end.
+
+place_of({{global, _}, _, _}) -> global;
+place_of({Table, _, _}) -> Table.
 
 groups({groups, Tabs, _} = CacheKey, Context) ->
     case ets:lookup(mnemon_cache, CacheKey) of

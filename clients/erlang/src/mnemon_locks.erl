@@ -4,7 +4,7 @@
 %% process dies. The ETS table of this module lists the locks that each keeper has to release.
 -module(mnemon_locks).
 
--export([start/1, finish/0, request/2, acquire_missing/1, acquire_for/2, begin_attempt/0, lose/0]).
+-export([start/1, finish/0, forget/0, request/2, for_read/3, acquire_missing/1, acquire_for/2, begin_attempt/0, lose/0]).
 -export([lock_all_reads/0, locks_all_reads/0, has_locks/0, context/0, list/1]).
 -export_type([lock/0]).
 
@@ -35,6 +35,25 @@ start(Mode) -> store(#locks{mode = Mode}).
 -spec finish() -> ok.
 finish() -> release(erase(?MODULE)).
 
+%% Call this after a commit that has released the locks.
+-spec forget() -> ok.
+forget() ->
+    Locks = get(?MODULE),
+    end_lease(Locks),
+    store(Locks#locks{owner = undefined, keeper = undefined, held = #{}}).
+
+%% Takes the lock that a read asks for: on its keys, or on the table. The kind read needs none, because commits are validated.
+-spec for_read(atom(), {key | pattern | spec, term()} | table, term()) -> ok.
+for_read(_Tab, _Subject, read) -> ok;
+for_read(Tab, table, Kind) -> lock_table(Tab, [], Kind);
+for_read(Tab, {key, Key}, Kind) -> lock_table(Tab, [Key], Kind);
+for_read(Tab, {pattern, Pattern}, Kind) -> for_read(Tab, {spec, [{Pattern, [], ['$_']}]}, Kind);
+for_read(Tab, {spec, Spec}, Kind) ->
+    case mnemon_search:plan(mnemon_table:lookup(Tab), Spec) of
+        {keys, Clauses} -> lists:foreach(fun({Key, _}) -> lock_table(Tab, [Key], Kind) end, Clauses);
+        _ -> lock_table(Tab, [], Kind)
+    end.
+
 %% Implements lock/2.
 -spec request(term(), term()) -> [node() | tuple()].
 request({record, Tab, Key}, Kind) when is_atom(Tab) ->
@@ -54,18 +73,20 @@ request(Item, _Kind) -> mnemon:abort({bad_type, Item}).
 
 request_on_table(_Tab, _Keys, none) ->
     [];
-request_on_table(Tab, Keys, Kind) when Kind =:= sticky_write; Kind =:= load ->
-    request_on_table(Tab, Keys, write);
-request_on_table(Tab, _Keys, Kind) when Kind =/= read, Kind =/= write ->
-    mnemon:abort({bad_type, Tab, Kind});
-request_on_table(schema, _Keys, Kind) ->
-    acquire({{global, schema}, [], Kind}),
-    [node()];
 request_on_table(Tab, Keys, Kind) ->
+    lock_table(Tab, Keys, Kind),
+    case Tab of schema -> [node()]; _ -> [Node || {Node, _} <- mnemon_info:copies(mnemon_table:lookup(Tab))] end.
+
+lock_table(Tab, Keys, Kind) when Kind =:= sticky_write; Kind =:= load ->
+    lock_table(Tab, Keys, write);
+lock_table(Tab, _Keys, Kind) when Kind =/= read, Kind =/= write ->
+    mnemon:abort({bad_type, Tab, Kind});
+lock_table(schema, _Keys, Kind) ->
+    acquire({{global, schema}, [], Kind});
+lock_table(Tab, Keys, Kind) ->
     IsAllowed = fun(#{access_mode := Access}) -> Kind =:= read orelse Access =:= read_write end,
-    #{wire := Wire} = Def = mnemon_table:require(Tab, IsAllowed, {no_exists, Tab}),
-    acquire({{table, Wire}, Keys, Kind}),
-    [Node || {Node, _} <- mnemon_info:copies(Def)].
+    #{wire := Wire} = mnemon_table:require(Tab, IsAllowed, {no_exists, Tab}),
+    acquire({{table, Wire}, Keys, Kind}).
 
 %% Waits for a lock. If that could deadlock, releases all locks and ends the attempt.
 acquire({Resource, _, Kind} = Lock) ->
@@ -110,10 +131,14 @@ acquire_for(Wire, Request) ->
 enqueue({Resource, _, _} = Lock) ->
     %% The open attempt may have other locks, and would not see the writes of the previous holder.
     mnemon_attempt:abandon(),
+    mnemon_attempt:forget_results(element(2, Resource)),
     #locks{owner = Owner, held = Held} = Locks = with_keeper(get(?MODULE)),
     store(Locks),
     ets:insert(?MODULE, {Owner, Locks#locks.process, Lock, waiting}),
-    case await({lock, Owner, Lock, has_locks()}) of
+    %% A transaction without locks waits on this node first, so that a burst costs the cluster no more than one waiter.
+    Turns = [Lock || map_size(Held) =:= 0],
+    mnemon_turns:take(Turns),
+    case try await({lock, Owner, Lock, has_locks()}) after mnemon_turns:release(Turns) end of
         ok ->
             ets:insert(?MODULE, {Owner, Locks#locks.process, Lock, held}),
             ets:delete_object(?MODULE, {Owner, Locks#locks.process, Lock, waiting}),
@@ -139,9 +164,8 @@ await(Request) ->
 %% Releases all locks, so that the transaction has to run again.
 -spec lose() -> ok.
 lose() ->
-    Locks = get(?MODULE),
-    release(Locks),
-    store(Locks#locks{owner = undefined, keeper = undefined, held = #{}}),
+    release(get(?MODULE)),
+    forget(),
     mnemon_attempt:record_conflict().
 
 %% Waits for the transaction to which this one has yielded.
@@ -197,23 +221,31 @@ keep(Owner, Monitor) ->
     receive
         {'DOWN', Monitor, _, _, _} -> unlock(Owner)
     after ?RENEW_MS ->
-        %% A renewal may wait for a node that has no quorum, which must not delay the next one.
-        _ = mnemon_app:is_running() andalso spawn(fun() -> mnemon_rpc:call(read, {renew_locks, Owner}) end),
+        %% A waiter renews its lease by asking again. A renewal may wait for a quorum, which must not delay the next one.
+        _ = lists:keymember(held, 4, listed(Owner)) andalso spawn(fun() -> mnemon_rpc:call(read, {renew_locks, Owner}) end),
         keep(Owner, Monitor)
     end.
 
 release(#locks{owner = undefined}) ->
     ok;
-release(#locks{owner = Owner, keeper = Keeper}) ->
+release(#locks{owner = Owner} = Locks) ->
     unlock(Owner),
+    end_lease(Locks).
+
+end_lease(#locks{owner = undefined}) ->
+    ok;
+end_lease(#locks{owner = Owner, keeper = Keeper}) ->
     exit(Keeper, kill),
-    ok.
+    unlist(Owner).
 
 %% If this fails, the lease expires.
 unlock(Owner) ->
-    Listed = try ets:lookup(?MODULE, Owner) catch error:badarg -> [] end,
-    _ = mnemon_rpc:call(read, {unlock, Owner, [Lock || {_, _, Lock, _} <- Listed]}),
-    try ets:delete(?MODULE, Owner) of true -> ok catch error:badarg -> ok end.
+    _ = mnemon_rpc:call(read, {unlock, Owner, [Lock || {_, _, Lock, _} <- listed(Owner)]}),
+    unlist(Owner).
+
+listed(Owner) -> try ets:lookup(?MODULE, Owner) catch error:badarg -> [] end.
+
+unlist(Owner) -> try ets:delete(?MODULE, Owner) of true -> ok catch error:badarg -> ok end.
 
 store(Locks) ->
     put(?MODULE, Locks),

@@ -21,7 +21,7 @@ table(Tab, Options) ->
     Limit = proplists:get_value(n_objects, Options, 100),
     Others = lists:foldl(fun proplists:delete/2, Options, [lock, n_objects, traverse]),
     Context = [
-        {parent_fun, fun() -> {self(), source()} end},
+        {parent_fun, fun() -> {self(), source(Tab, proplists:get_value(lock, Options, read))} end},
         {pre_fun, fun(Args) -> adopt(Tab, proplists:get_value(parent_value, Args)) end},
         {post_fun, fun() -> erase({?MODULE, Tab, lookups}) end}
         | Others
@@ -43,9 +43,9 @@ table(Tab, Options) ->
             error(badarg, [Tab, Options])
     end.
 
-source() ->
+source(Tab, Lock) ->
     case mnemon_activity:mode() of
-        transaction -> mnemon_loan:lend();
+        transaction -> ok = mnemon_locks:for_read(Tab, table, Lock), mnemon_loan:lend();
         dirty -> dirty
     end.
 

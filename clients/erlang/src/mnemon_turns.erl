@@ -1,7 +1,7 @@
-%% Lets this node's transactions that have conflicted on a record run again one at a time, in the order of arrival.
-%% The nodes then see one retry per record from each application node, however many wait.
+%% Lets this node's transactions retry a conflict on a record, or ask for a lock, one at a time in the order of arrival.
+%% The nodes then see one request for it from each application node, however many wait.
 %%
-%% A turn guarantees nothing, because commits are validated. It ends after a second, so it cannot cause a deadlock.
+%% A turn guarantees nothing. It ends after a second, so it cannot cause a deadlock.
 -module(mnemon_turns).
 -behaviour(gen_server).
 
@@ -11,7 +11,7 @@
 
 -define(TURN_MS, 1000).
 
--type record_id() :: {Wire :: atom(), Key :: term()}.
+-type record_id() :: {Wire :: atom(), Key :: term()} | mnemon_locks:lock().
 -type state() :: #{record_id() => {Holder :: pid(), Timer :: reference(), queue:queue(gen_server:from())}}.
 
 -spec start_link() -> gen_server:start_ret().

@@ -1,37 +1,32 @@
-//! Explicit locks on tables, records and global names. They exclude Erlang transactions, and no other operation.
+//! The requests for explicit locks on tables, records and global names.
 //!
-//! The locks are rows of a replicated table, so any node can serve their owner. An owner is a term that the client
-//! chooses; an older transaction has a smaller one. A waiter removes the locks of an owner whose lease has expired.
-//!
-//! Invariant: a transaction commits only while the lock table lists all its locks, and none that excludes its reads and
-//! writes (`checks.rs`). The clocks therefore affect only how soon the locks of a dead owner are freed.
+//! The table crate keeps each lock with its rows, so any node can serve its owner. An owner is a term that the client
+//! chooses; an older transaction has a smaller one. A global name or an eventual table has no such rows, so its lock is
+//! on a key of a system table.
 
-mod checks;
+pub(crate) mod level_18;
 mod lock;
-mod queue;
-mod table;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
-use std::time::Duration;
+use std::sync::Arc;
 
-use mnemon_table::{TableError, Transaction};
+use mnemon_store::explicit_locks::Standing;
+use mnemon_table::{Catalog, ExplicitLock, FormatLevel, Table, TableError, lock_owner};
 use mnemon_term::Term;
-use tokio::time::Instant;
 
 use crate::answer::{Answer, ErrorReply};
 use crate::reason::Reason;
+use crate::system_table::SystemTable;
 use crate::tables::Tables;
-use lock::Resource;
-use queue::{Queue, Verdict};
-use table::LockTable;
 
-pub(crate) use checks::LockCheck;
 pub(crate) use lock::Lock;
+use lock::Resource;
 
-/// How long a request waits for a lock. Clients probe a node that takes a second to reply.
-const WAIT: Duration = Duration::from_millis(500);
+/// Whether the cluster may have nodes that know only the locks of [`level_18`].
+pub(crate) fn is_at_level_18(catalog: &Catalog) -> bool {
+    !catalog.router().has_level(FormatLevel::SAFE_DEFAULTS)
+}
 
 /// Handles `{lock, Owner, Lock, HasLocks}`. After `locked`, the owner keeps its place in the queue and asks again.
 pub(crate) async fn acquire(
@@ -40,103 +35,69 @@ pub(crate) async fn acquire(
     lock: &Term,
     has_locks: &Term,
 ) -> Result<Answer, ErrorReply> {
-    let (lock, has_locks) = (Lock::parse(lock)?, *has_locks == true.into());
+    let (catalog, lock, has_locks) = (&tables.catalog, Lock::parse(lock)?, *has_locks == true.into());
     check_permission(tables, &lock)?;
-    let locks = LockTable::open(&tables.catalog).await?;
-    let (mut watch, until) = (locks.watch(&lock.resource)?, Instant::now() + WAIT);
-    let epoch = loop {
-        let new_epoch = tables.catalog.now_ms();
-        let request = |within| request(&locks, within, (owner, &lock, has_locks), new_epoch);
-        match tables.catalog.transaction(request).await? {
-            (Verdict::Granted, epoch) => break epoch,
-            (Verdict::YieldTo(_), _) => {
-                let text =
-                    "an older transaction has this lock; release all locks and run the transaction again";
-                return Err(ErrorReply::new(Reason::Deadlock, text));
-            }
-            (Verdict::WaitFor(_), _) if Instant::now() < until => watch.changed().await,
-            (Verdict::WaitFor(_), _) => return Err(ErrorReply::with_detail(Reason::Locked, lock.to_term())),
-        }
+    let standing = if is_at_level_18(catalog) {
+        Box::pin(level_18::acquire(catalog, owner, &lock, has_locks)).await?
+    } else {
+        catalog.lock(&lock_owner(owner), &lock.place(catalog).await?.1, has_locks).await?
     };
-    if let Resource::Table(name) = &lock.resource {
-        Box::pin(checks::set_epoch(&tables.catalog, name, epoch)).await?;
-    }
-    Ok(Answer::ok())
-}
-
-async fn request(
-    locks: &LockTable,
-    within: Transaction,
-    (owner, lock, has_locks): (&Term, &Lock, bool),
-    new_epoch: u64,
-) -> Result<(Verdict, u64), TableError> {
-    let before = locks.queue(Some(&within), &lock.resource).await?.unwrap_or(Queue::new(new_epoch));
-    let mut queue = before.clone();
-    let verdict = loop {
-        match queue.judge(owner, lock, has_locks) {
-            Verdict::WaitFor(rival) | Verdict::YieldTo(rival)
-                if !locks.has_lease(&within, &rival).await? =>
-            {
-                queue.remove(&rival);
-            }
-            verdict => break verdict,
+    match standing {
+        Standing::Held => Ok(Answer::ok()),
+        Standing::Waiting => Err(ErrorReply::with_detail(Reason::Locked, lock.to_term())),
+        Standing::Absent => {
+            let text = "an older transaction has this lock; release all locks and run the transaction again";
+            Err(ErrorReply::new(Reason::Deadlock, text))
         }
-    };
-    if !matches!(verdict, Verdict::YieldTo(_)) {
-        queue.insert(owner, lock, verdict == Verdict::Granted);
     }
-    if queue != before {
-        locks.store(&within, &lock.resource, &queue).await?;
-        locks.renew(&within, owner).await?;
-    }
-    Ok((verdict, queue.epoch))
 }
 
 /// Handles `{renew_locks, Owner}`.
 pub(crate) async fn renew(tables: &Tables, owner: &Term) -> Result<Answer, ErrorReply> {
     tables.check_may_call()?;
-    let locks = &LockTable::open(&tables.catalog).await?;
-    tables.catalog.transaction(async |within| locks.renew(&within, owner).await).await?;
+    if is_at_level_18(&tables.catalog) {
+        Box::pin(level_18::renew(&tables.catalog, owner)).await?;
+    } else {
+        tables.catalog.renew_locks(&lock_owner(owner)).await;
+    }
     Ok(Answer::ok())
 }
 
-/// Handles `{unlock, Owner, Locks}`, which ends the owner's lease. `Locks` includes one that it is waiting for.
+/// Handles `{unlock, Owner, Locks}`. `Locks` includes one that the owner is waiting for.
 pub(crate) async fn release(tables: &Tables, owner: &Term, held: &Term) -> Result<Answer, ErrorReply> {
     tables.check_may_call()?;
-    let resources = &HashSet::<_>::from_iter(Lock::parse_all(held)?.into_iter().map(|lock| lock.resource));
-    let locks = &LockTable::open(&tables.catalog).await?;
-    let release = async |within| {
-        for resource in resources {
-            if let Some(mut queue) = locks.queue(Some(&within), resource).await? {
-                queue.remove(owner);
-                locks.store(&within, resource, &queue).await?;
-            }
-        }
-        locks.end_lease(&within, owner).await
-    };
-    tables.catalog.transaction(release).await?;
+    release_all(&tables.catalog, owner, &Lock::parse_all(held)?).await?;
     Ok(Answer::ok())
 }
 
-/// Waits briefly until no lock excludes `access`, for a client that cannot queue for locks.
-pub(crate) async fn await_release(tables: &Tables, access: &Lock) -> Result<(), TableError> {
-    let locks = &LockTable::open(&tables.catalog).await?;
-    let mut watch = locks.watch(&access.resource)?;
-    let is_held = async |within| {
-        let Some(mut queue) = locks.queue(Some(&within), &access.resource).await? else { return Ok(false) };
-        while let Some(holder) = queue.holder_against(None, access).cloned() {
-            if locks.has_lease(&within, &holder).await? {
-                return Ok(true);
-            }
-            queue.remove(&holder);
-            locks.store(&within, &access.resource, &queue).await?;
-        }
-        Ok::<_, TableError>(false)
-    };
-    if tables.catalog.transaction(is_held).await? {
-        watch.changed().await;
+pub(crate) async fn release_all(catalog: &Catalog, owner: &Term, held: &[Lock]) -> Result<(), TableError> {
+    if is_at_level_18(catalog) {
+        return Box::pin(level_18::release(catalog, owner, held)).await;
     }
-    Ok(())
+    let mut placed = Vec::new();
+    for lock in held {
+        placed.extend(lock.place(catalog).await.map(|(_, placed)| placed));
+    }
+    catalog.unlock(&lock_owner(owner), &placed).await
+}
+
+pub(crate) fn lost() -> ErrorReply {
+    ErrorReply::new(Reason::LockLost, "a lock has expired, or its table has moved; run the transaction again")
+}
+
+impl Lock {
+    /// The table that keeps the lock, and the lock on that table.
+    pub(crate) async fn place(&self, catalog: &Catalog) -> Result<(Arc<Table>, ExplicitLock), TableError> {
+        if let Resource::Table(name) = &self.resource
+            && let table = catalog.get(name)?
+            && !table.schema().is_eventual()
+        {
+            let key = self.key.clone().map(|key| table.schema().spell(0, key));
+            return Ok((table.clone(), ExplicitLock::new(&table, key.as_ref(), self.is_write)));
+        }
+        let table = Box::pin(SystemTable::LOCKS.open(catalog)).await?;
+        Ok((table.clone(), ExplicitLock::new(&table, Some(&self.resource.to_term()), self.is_write)))
+    }
 }
 
 fn check_permission(tables: &Tables, lock: &Lock) -> Result<(), ErrorReply> {

@@ -62,6 +62,7 @@ impl Reason {
             | TableError::SearchTooLarge(_)
             | TableError::Store(StoreError::TooLarge { .. }) => Self::TooLarge,
             TableError::Conflict | TableError::Aborted(_) => Self::Conflict,
+            TableError::Locked => Self::Locked,
             TableError::SnapshotExpired(_) => Self::SnapshotExpired,
             TableError::DiscFull(_) => Self::DiscFull,
             TableError::OutOfMemory(_) => Self::NoMemory,

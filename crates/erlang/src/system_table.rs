@@ -10,13 +10,18 @@ use mnemon_table::{Catalog, Table, TableError};
 pub(crate) struct SystemTable(&'static str);
 
 impl SystemTable {
-    /// Explicit locks and the leases of their owners.
+    /// Its keys stand for what has no rows to lock. At format level 18, it stores all explicit locks.
     pub(crate) const LOCKS: Self = Self("mnemon.erlang_locks");
     /// The application nodes that have a schema.
     pub(crate) const NODES: Self = Self("mnemon.erlang_nodes");
 
     pub(crate) fn has_name(name: &str) -> bool {
         [Self::LOCKS.0, Self::NODES.0].contains(&name)
+    }
+
+    /// Whether this node knows the table.
+    pub(crate) fn exists(self, catalog: &Catalog) -> bool {
+        catalog.get(self.0).is_ok()
     }
 
     /// The table, unless it has never been used.

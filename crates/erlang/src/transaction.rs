@@ -5,6 +5,7 @@
 
 mod context;
 pub(crate) mod incremental;
+mod locking;
 pub(crate) mod open;
 mod retried;
 mod retry_loop;
@@ -17,7 +18,7 @@ use mnemon_table::{Table, TableError};
 use mnemon_term::Term;
 
 use crate::answer::ErrorReply;
-use crate::locks::{self, Lock};
+use crate::locks::{Lock, level_18};
 use crate::read::Read;
 use crate::reason::Reason;
 use crate::reply::Reply;
@@ -77,11 +78,11 @@ pub(crate) async fn request(tables: &Tables, verb: &str, args: &[Term]) -> Resul
         _ => Err(unknown_global(verb, args.len())),
     };
     match reply {
-        // A client that sends no context cannot queue for a lock, but it retries after a conflict.
+        // At format level 18, a client that sends no context cannot queue for a lock, but it retries after a conflict.
         Err(ErrorReply { reason: Reason::Locked, detail: Some(access), .. })
             if !matches!(args.last(), Some(Term::Map(_))) =>
         {
-            Box::pin(locks::await_release(tables, &Lock::parse(&access)?)).await?;
+            Box::pin(level_18::await_release(tables, &Lock::parse(&access)?)).await?;
             Err(ErrorReply::new(
                 Reason::Conflict,
                 "another transaction has locked the data; retry the transaction",

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use mnemon_control::{Deletions, FormatLevel};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
+use mnemon_store::explicit_locks::LockQueues;
 use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError, encoding};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,9 @@ pub(crate) struct SnapshotMeta {
     /// The store's table metadata.
     #[serde(with = "serde_bytes")]
     pub(crate) tables: Vec<u8>,
+    /// The store's explicit locks. They are the last value of the metadata.
+    #[serde(skip)]
+    pub(crate) locks: LockQueues,
 }
 
 impl SnapshotMeta {
@@ -84,7 +88,8 @@ impl SnapshotMeta {
         bytes.extend(encode(&sources)?);
         // Only the main group knows the level.
         let default_copies = &self.machine.default_copies;
-        let has_deletions = *self.machine.deletions != Deletions::default();
+        let has_locks = self.locks != LockQueues::default();
+        let has_deletions = has_locks || *self.machine.deletions != Deletions::default();
         if self.machine.level >= FormatLevel::LOSSES
             || self.machine.has_forgotten_members
             || default_copies.is_some()
@@ -97,6 +102,9 @@ impl SnapshotMeta {
         if has_deletions {
             bytes.extend(encode(&*self.machine.deletions)?);
         }
+        if has_locks {
+            bytes.extend(encode(&self.locks)?);
+        }
         Ok(bytes)
     }
 
@@ -105,7 +113,7 @@ impl SnapshotMeta {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, GroupError> {
         let damaged = |cause: String| GroupError::Damaged(format!("snapshot metadata: {cause}"));
         let (mut snapshot, rest) = encoding::take::<Self>(bytes).map_err(damaged)?;
-        read_appended(&mut snapshot.machine, rest).map_err(damaged)?;
+        read_appended(&mut snapshot, rest).map_err(damaged)?;
         if snapshot.format > FORMAT {
             return Err(damaged(format!(
                 "format {} is newer than the supported format {FORMAT}",
@@ -117,7 +125,10 @@ impl SnapshotMeta {
 }
 
 /// Reads the values that follow the first one in a snapshot's metadata.
-fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> Result<(), String> {
+fn read_appended(
+    SnapshotMeta { machine, locks, .. }: &mut SnapshotMeta,
+    mut rest: &[u8],
+) -> Result<(), String> {
     let in_ram: BTreeSet<GroupId>;
     let mut registries: BTreeMap<GroupId, ReplicaRegistry>;
     (machine.claims, in_ram, machine.zones) = take_or_default(&mut rest)?;
@@ -135,6 +146,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> Result<(), Stri
     (machine.losses, machine.has_forgotten_members) = take_or_default(&mut rest)?;
     machine.default_copies = take_or_default(&mut rest)?;
     machine.deletions = Arc::new(take_or_default(&mut rest)?);
+    *locks = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
         placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();
@@ -311,6 +323,7 @@ impl GroupDirectory {
             age: 0,
             machine,
             tables: store.group_snapshot()?.tables().to_vec(),
+            locks: LockQueues::default(),
         })
     }
 
@@ -337,6 +350,7 @@ impl GroupDirectory {
             // The real group number arrives with the snapshot.
             machine: StateMachine::with_members(GroupId::MAIN, members),
             tables: store.group_snapshot()?.tables().to_vec(),
+            locks: LockQueues::default(),
         })
     }
 
@@ -413,6 +427,9 @@ impl From<DiscError> for GroupError {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_store::explicit_locks::{ExplicitLocks, LockStep, Owner};
+    use mnemon_store::two_phase::Claim;
+
     use mnemon_testkit::formats::pin_postcard;
 
     use super::*;
@@ -454,8 +471,14 @@ mod tests {
             age: 0,
             machine,
             tables: Vec::new(),
+            locks: LockQueues::default(),
         };
         assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
+        let (locks, owner) = (ExplicitLocks::default(), Owner(vec![1].into()));
+        let claim = Claim::new(mnemon_store::TableId(7), None, true);
+        locks.apply(&LockStep::Acquire { owner, claim, has_locks: false }, 0).unwrap();
+        let locked = SnapshotMeta { locks: locks.save(), ..snapshot.clone() };
+        assert_eq!(SnapshotMeta::read(&locked.to_bytes().unwrap()).unwrap().locks, locked.locks);
         mnemon_testkit::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
 
         let mut founded = snapshot.clone();

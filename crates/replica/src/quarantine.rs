@@ -44,6 +44,8 @@ pub(crate) struct Quarantine {
     estimates: Estimates,
     /// Whether the outcome of a two-phase commit that this group has decided is unknown.
     lacks_decision: bool,
+    /// Whether explicit locks have been in use. An undecidable commit may have released some.
+    has_seen_locks: bool,
 }
 
 /// The estimates of earlier replays, by the log index after which new commits have used them.
@@ -120,6 +122,11 @@ fn written(op: &TableOp<'_>) -> impl Iterator<Item = TableId> + use<> {
     (!op.op.is_read()).then_some(op.table).into_iter().chain(other)
 }
 
+/// The tables on which a commit's transaction has explicit locks.
+fn locked_by<'c>(commit: &'c Commit<'_>) -> impl Iterator<Item = TableId> + 'c {
+    commit.lock_check().flatten().into_iter().flat_map(|holder| &holder.claims).map(|claim| claim.table)
+}
+
 fn only_clears(commit: &Commit<'_>, table: TableId) -> bool {
     commit.ops.iter().filter(|op| op.table == table).all(|op| matches!(op.op, Op::Clear))
 }
@@ -151,8 +158,10 @@ impl Quarantine {
     #[inline]
     pub(crate) fn commit(&mut self, store: &Store, commit: &Commit<'_>) -> Result<Applied, StoreError> {
         if self.is_active() && self.is_undecidable(store, commit) {
-            return Err(self.give_up(store, commit, commit.ops.iter().flat_map(written).collect()));
+            let affected = commit.ops.iter().flat_map(written).chain(locked_by(commit)).collect();
+            return Err(self.give_up(store, commit, affected));
         }
+        store.locks.check(commit)?;
         self.commit_prepared(store, commit)
     }
 
@@ -164,6 +173,7 @@ impl Quarantine {
         }
         let rest = without_damaged_tables(store, commit)?;
         let applied = store.commit_agreed(&rest)?;
+        store.locks.release_after(commit);
         if rest.ops.len() < commit.ops.len() {
             store.receipts.note_gap();
             let writes = |commit: &Commit<'_>| commit.ops.iter().any(|op| !op.op.is_read());
@@ -181,14 +191,16 @@ impl Quarantine {
 
     /// Validates a group's part of a two-phase commit.
     pub(crate) fn prepare(&mut self, store: &Store, commit: &Commit<'_>) -> Result<(), StoreError> {
-        if !self.is_active() {
-            return store.dry_run(commit);
-        }
-        if self.is_undecidable(store, commit) {
+        if self.is_active() && self.is_undecidable(store, commit) {
             // Its locks may have delayed or cancelled later commits on any table.
             return Err(self.give_up(store, commit, store.copies().iter().map(|copy| copy.id()).collect()));
         }
-        store.dry_run(&without_damaged_tables(store, commit)?)
+        store.locks.check(commit)?;
+        if self.is_active() {
+            store.dry_run(&without_damaged_tables(store, commit)?)
+        } else {
+            store.dry_run(commit)
+        }
     }
 
     /// Applies a swap that replaces the rows of `table` with those of a table that is dropped afterwards.
@@ -217,7 +229,10 @@ impl Quarantine {
         let moves_damage = |op: &TableOp<'_>| {
             matches!(op.op, Op::Swap { .. }) && written(op).any(|table| damaged(table).is_some())
         };
+        let may_be_locked = commit.lock_check().is_some() && (self.has_seen_locks || store.locks.is_in_use());
         commit.checks.iter().any(is_unknown)
+            || may_be_locked
+                && commit.tables().into_iter().chain(locked_by(commit)).any(|table| damaged(table).is_some())
             || commit.ops.iter().any(|op| may_be_duplicate(op.table) || moves_damage(op))
     }
 
@@ -248,6 +263,7 @@ impl Quarantine {
         disc: &dyn Disc,
         index: u64,
     ) -> Result<(), GroupError> {
+        self.has_seen_locks |= store.locks.is_in_use();
         if let Some(earlier) = self.estimates.0.get(&index) {
             let first =
                 self.certain_until.map_or(earlier.certain_until, |own| own.min(earlier.certain_until));

@@ -82,6 +82,7 @@ pub fn salvage_replica(
     let shared = Shared::new(empty_store(source.has_trees()?, draft), snapshot.own);
     let (store, mut machine) = (&shared.store, snapshot.machine.clone());
     machine.transactions.announce_writes(store);
+    store.locks.install(snapshot.locks.clone());
     source.load(store, &directory)?;
     for copy in store.copies() {
         store.set_schema_version(&copy, copy.schema_version(), machine.is_sealed(copy.id()));
@@ -106,7 +107,17 @@ pub fn salvage_replica(
     let checkpoints = store.write_snapshot(&tables, &[], directory.disc(), directory.node())?;
     let (voters, hard) = (Voters::first(&[own]), HardStateRecord { term, vote: 0, commit: index });
     let tables = tables.tables().to_vec();
-    let rebuilt = SnapshotMeta { own, index, term, voters, hard, machine, tables, ..snapshot };
+    let rebuilt = SnapshotMeta {
+        own,
+        index,
+        term,
+        voters,
+        hard,
+        machine,
+        tables,
+        locks: store.locks.save(),
+        ..snapshot
+    };
     directory.publish(1, checkpoints, rebuilt.to_bytes()?)?;
     Ok((affected, groups))
 }

@@ -503,5 +503,6 @@ mod tests {
     fn the_encoding_is_pinned() {
         pin_postcard::<(Claims, Guards, RecentWrites, Jobs, FormatLevel, Transactions)>("snapshot_appended");
         pin_postcard::<Deletions>("snapshot_deletions");
+        pin_postcard::<mnemon_store::explicit_locks::LockQueues>("snapshot_locks");
     }
 }

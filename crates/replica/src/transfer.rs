@@ -332,6 +332,7 @@ mod tests {
                 hard: HardStateRecord::default(),
                 age: 0,
                 machine: StateMachine::default(),
+                locks: Default::default(),
                 tables: Vec::new(),
             };
             let meta = meta.to_bytes().unwrap();

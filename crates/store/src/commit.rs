@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use crate::encoding;
 use crate::error::StoreError;
 use crate::event::{Change, TableId};
+use crate::explicit_locks::Holder;
 use crate::index_id::IndexId;
 use crate::op::{Bytes, Op, OpError, Outcome};
 use crate::receipts::{ReplySource, RequestId};
@@ -124,6 +125,14 @@ pub enum Check<'a> {
         /// The value of [`crate::Store::settled_clock`] before the keys were read.
         clock: u64,
     },
+    /// No [explicit lock](crate::explicit_locks) of another transaction excludes the commit's reads and writes. Otherwise
+    /// the commit is rejected with `Locked`. A group checks this before the commit reaches the store. From format level 19.
+    Locks {
+        /// Any table of the commit. The check covers all its tables in that group.
+        table: TableId,
+        /// The transaction's own locks.
+        holder: Option<Box<Holder>>,
+    },
 }
 
 /// The table that a [`Check::Successor`] replaces.
@@ -157,6 +166,7 @@ impl Check<'_> {
             | Self::Request { table, .. }
             | Self::Pipeline { table, .. }
             | Self::Listing { table, .. }
+            | Self::Locks { table, .. }
             | Self::Successor { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,

@@ -82,6 +82,21 @@ impl Store {
         commit: &Commit<'_>,
         given: Precondition<'_>,
     ) -> Result<(Applied, Appended), StoreError> {
+        self.validate_and_apply(commit, given).inspect(|_| self.locks.release_after(commit))
+    }
+
+    /// Checks the explicit locks of local tables. Call it with the shards locked, so that a new holder's reads follow the commit.
+    #[inline]
+    fn check_local_locks(&self, commit: &Commit<'_>, any: &TableReplica) -> Result<(), StoreError> {
+        if any.id().is_shared() { Ok(()) } else { self.locks.check(commit) }
+    }
+
+    #[inline]
+    fn validate_and_apply(
+        &self,
+        commit: &Commit<'_>,
+        given: Precondition<'_>,
+    ) -> Result<(Applied, Appended), StoreError> {
         self.check_key_limit(commit)?;
         // Borrow the replicas: reference counting would make all commits on a table contend for one cache
         // line.
@@ -114,6 +129,7 @@ impl Store {
         for (check, location) in commit.checks.iter().zip(&locations.checks) {
             held.validate(check, *location, commit.time_ms)?;
         }
+        locations.copies.first().map_or(Ok(()), |any| self.check_local_locks(commit, any))?;
         held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
         held.check_unique(commit, &locations.ops)?;
@@ -288,6 +304,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Swapped { .. }
                 | Check::Definition { .. }
                 | Check::Locked { .. }
+                | Check::Locks { .. }
                 | Check::Request { .. }
                 | Check::Pipeline { .. }
                 | Check::Successor { .. }
@@ -325,7 +342,9 @@ impl LockSet<'_, '_> {
             let mut checks =
                 commit.checks.iter().zip(&locations.checks).filter(|(_, location)| location.copy == place);
             let is_cleared = ops.all(|(op, _)| matches!(op.op, Op::Clear))
-                && checks.all(|(check, _)| matches!(check, Check::Schema { .. } | Check::SchemaEpoch { .. }));
+                && checks.all(|(check, _)| {
+                    matches!(check, Check::Schema { .. } | Check::SchemaEpoch { .. } | Check::Locks { .. })
+                });
             if copy.is_loading() || !is_cleared {
                 return Err(refusal);
             }

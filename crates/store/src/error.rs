@@ -24,6 +24,9 @@ pub enum StoreError {
     /// The table rejects writes while its records are being transformed.
     #[error("the table with ID {} is locked while it is transformed, moved or restored; retry when that has finished", .0.0)]
     WriteLocked(TableId),
+    /// An explicit lock of another transaction excludes the commit, or the commit's own transaction has lost one.
+    #[error("rows of the table with ID {} are locked by another transaction; retry", .0.0)]
+    Locked(TableId),
     /// The table's rows are still being loaded from disk.
     #[error("the table with ID {} is being loaded from disk; retry when it has loaded", .0.0)]
     Loading(TableId),

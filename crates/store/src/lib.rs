@@ -58,6 +58,7 @@ mod error;
 pub mod event;
 mod eviction;
 mod expiry;
+pub mod explicit_locks;
 mod filling;
 mod freeing;
 mod gate;

@@ -12,6 +12,7 @@ use crate::copy::{TableOptions, TableReplica};
 use crate::disc_only::{OpenedTree, WriteBuffer};
 use crate::error::StoreError;
 use crate::event::{Batch, Change, Reporting, Sink, TableId};
+use crate::explicit_locks::ExplicitLocks;
 use crate::hash_rows::Hasher;
 use crate::journal::{Appended, Journal};
 use crate::limits::Limits;
@@ -70,6 +71,8 @@ pub struct Store {
     pub pending: PendingWrites,
     /// The results of recent commits that other nodes have requested.
     pub receipts: Receipts,
+    /// The locks that transactions have asked for.
+    pub locks: ExplicitLocks,
     /// The memory budget, which all stores of a catalog share.
     pub memory: Arc<MemoryBudget>,
 }
@@ -99,6 +102,7 @@ impl Store {
             limits_keys: false,
             pending: PendingWrites::default(),
             receipts: Receipts::default(),
+            locks: ExplicitLocks::default(),
         }
     }
 
@@ -376,7 +380,7 @@ impl Store {
         if copy.is_disc_only() || self.limits_keys {
             return self.commit_on_general_path(copy, given, time_ms, op);
         }
-        self.commit_row(copy, copy.at(key), time_ms, op, &[], given)
+        self.commit_row(copy, copy.at(key), time_ms, op, None, given)
     }
 
     /// Commits an operation on a whole table or on disk-only rows.

@@ -11,6 +11,7 @@ use serde_bytes::ByteBuf;
 use smallvec::SmallVec;
 
 use crate::event::TableId;
+use crate::explicit_locks::LockStep;
 use crate::group_id::GroupId;
 pub use claims::{Claim, Claims};
 pub use pending_writes::{PendingSet, PendingWrites, Resolution};
@@ -65,6 +66,8 @@ pub enum Step {
     Renew(TransactionId),
     /// Rejects the commits that have been waiting for locks since this log index, or longer.
     Expire(u64),
+    /// Changes the explicit locks. From format level 19.
+    Explicit(LockStep),
 }
 
 /// Group numbers.

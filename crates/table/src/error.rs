@@ -197,6 +197,10 @@ pub enum TableError {
     /// Data that the transaction read has changed. The transaction is retried.
     #[error("data that the transaction read has changed; the transaction will be retried")]
     Conflict,
+    /// An Erlang transaction has locked rows that the transaction uses. Only a client that takes such locks itself sees this.
+    #[doc(hidden)]
+    #[error("another transaction has locked the rows; retry the transaction")]
+    Locked,
     /// The transaction was aborted and had no effect.
     #[error("the transaction was aborted: {0}")]
     Aborted(String),
@@ -383,6 +387,7 @@ impl From<StoreError> for TableError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Conflict { .. } => Self::Conflict,
+            StoreError::Locked(_) => Self::Locked,
             expired @ StoreError::SnapshotExpired(_) => Self::SnapshotExpired(expired),
             full @ StoreError::DiscFull(_) => Self::DiscFull(full),
             StoreError::OutOfMemory(shortage) => Self::OutOfMemory(shortage),

@@ -79,7 +79,7 @@ pub use search_limit::{limit_searches, limit_searches_in};
 pub use table::Table;
 pub use table_version::{TableInfo, TableVersion};
 pub use transaction::{
-    Again, Attempt, CallStart, Committing, Effects, Rejection, Retried, Stop, Transaction,
-    TransactionOptions, Turn, cross_group, retry,
+    Again, Attempt, CallStart, Committing, Effects, ExplicitLock, HeldLocks, Rejection, Retried, Stop,
+    Transaction, TransactionOptions, Turn, cross_group, lock_owner, retry,
 };
 pub use type_faults::TypeFaults;

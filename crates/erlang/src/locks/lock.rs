@@ -14,11 +14,11 @@ const WRITE: Term = Term::atom("write");
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lock {
     pub(super) resource: Resource,
-    key: Option<Term>,
+    pub(super) key: Option<Term>,
     pub(super) is_write: bool,
 }
 
-/// Each resource has one row in the lock table.
+/// What a lock is on, or is on a record of.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Resource {
     Table(String),

@@ -1,12 +1,12 @@
 //! Explicit locks on a local catalog whose clock the tests set.
 
-use std::sync::Arc;
+use std::pin::pin;
 
+use futures_util::FutureExt as _;
 use mnemon_store::ManualClock;
-use mnemon_table::Catalog;
+use mnemon_store::explicit_locks::LEASE_MS;
 use mnemon_table::schema::Schema;
 
-use super::table::{IDLE_MS, LEASE_MS};
 use super::*;
 use crate::rights::Everything;
 
@@ -50,14 +50,30 @@ fn as_holder() -> Option<Term> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_excludes_other_transactions_but_no_plain_write() {
+async fn a_lock_excludes_other_transactions_but_no_dirty_write() {
     let (tables, _) = server().await;
     assert_eq!(lock(&tables, OTHER).await, "locked");
     assert_eq!(commit(&tables, Some(Term::map([]))).await, "locked");
-    assert_eq!(commit(&tables, None).await, "conflict");
+    assert_eq!(commit(&tables, Some(Term::map([(Term::atom("dirty"), true.into())]))).await, "ok");
     assert_eq!(ask(&tables, "write", &[T, record()]).await, "ok");
     assert_eq!(commit(&tables, as_holder()).await, "ok");
     assert_eq!(ask(&tables, "unlock", &[HOLDER, Term::list([table_lock()])]).await, "ok");
+    assert_eq!(lock(&tables, OTHER).await, "ok");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_of_another_interface_queues_for_the_lock() {
+    let (tables, _) = server().await;
+    let table = &tables.catalog.get("t").unwrap();
+    let mut deletion =
+        pin!(tables.catalog.transaction(async |within| within.delete(table, &Term::Int(1)).await));
+    assert!(deletion.as_mut().now_or_never().is_none());
+    let Some(Term::Map(mut context)) = as_holder() else { unreachable!() };
+    context.insert(Term::atom("unlock"), true.into());
+    assert_eq!(commit(&tables, Some(Term::Map(context))).await, "ok");
+    assert_eq!(commit(&tables, Some(Term::map([]))).await, "locked");
+    deletion.await.unwrap();
+    assert!(table.lookup(&Term::Int(1)).await.unwrap().is_empty());
     assert_eq!(lock(&tables, OTHER).await, "ok");
 }
 
@@ -67,27 +83,11 @@ async fn a_holder_that_stops_renewing_loses_its_lock_and_cannot_commit() {
     for _ in 0..3 {
         clock.advance(LEASE_MS - 1);
         assert_eq!(ask(&tables, "renew_locks", &[HOLDER]).await, "ok");
-        assert_eq!(commit(&tables, None).await, "conflict");
+        assert_eq!(lock(&tables, OTHER).await, "locked");
     }
-    clock.advance(LEASE_MS + 1);
-    // The first attempt removes the dead holder.
-    assert_eq!([commit(&tables, None).await, commit(&tables, None).await], ["conflict", "ok"]);
+    assert_eq!(ask(&tables, "unlock", &[OTHER, Term::list([table_lock()])]).await, "ok");
+    clock.advance(LEASE_MS);
+    assert_eq!(commit(&tables, None).await, "ok");
     assert_eq!(ask(&tables, "renew_locks", &[HOLDER]).await, "ok");
     assert_eq!(commit(&tables, as_holder()).await, "lock_lost");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_table_is_no_longer_checked_once_its_locks_have_been_idle() {
-    let (tables, clock) = server().await;
-    let has_epoch_after_commit = async || {
-        assert_eq!(commit(&tables, None).await, "ok");
-        drop(tables.clearing_lock_epoch.lock().await);
-        tables.catalog.get("t").unwrap().schema().lock_epoch().is_some()
-    };
-    assert_eq!(ask(&tables, "unlock", &[HOLDER, Term::list([table_lock()])]).await, "ok");
-    assert!(has_epoch_after_commit().await);
-    clock.advance(IDLE_MS + 1);
-    assert!(!has_epoch_after_commit().await);
-    assert_eq!(lock(&tables, OTHER).await, "ok");
-    assert_eq!(commit(&tables, None).await, "conflict");
 }

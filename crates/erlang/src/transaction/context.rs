@@ -8,20 +8,17 @@ use mnemon_table::{Table, Transaction};
 use mnemon_term::Term;
 
 use super::Step;
+use super::locking::{Locking, Mode};
 use crate::answer::{Answer, ErrorReply};
-use crate::locks::{Lock, LockCheck};
+use crate::locks::Lock;
 use crate::reason::Reason;
-use crate::system_table::SystemTable;
 use crate::tables::Tables;
 
-/// `#{owner => Owner, locks => Locks, commit => CommitId, dirty => true}`, in which every key is optional.
+/// `#{owner => Owner, locks => Locks, unlock => true, commit => CommitId, dirty => true}`, in which every key is optional.
 #[derive(Default)]
 pub(crate) struct Context {
-    owner: Option<Term>,
-    locks: Vec<Lock>,
+    pub(super) locking: Locking,
     commit: Option<CommitId>,
-    /// Whether the transaction implements a dirty operation, which ignores locks.
-    is_dirty: bool,
 }
 
 impl Context {
@@ -33,20 +30,17 @@ impl Context {
             _ => return Err(ErrorReply::request("the context of a transaction must be a map")),
         };
         let field = |name| fields.get(&Term::atom(name));
-        Ok(Self {
+        let is_set = |name| field(name) == Some(&true.into());
+        let locking = Locking {
+            mode: if is_set("dirty") { Mode::Dirty } else { Mode::Locking },
             owner: field("owner").cloned(),
-            locks: field("locks").map(Lock::parse_all).transpose()?.unwrap_or_default(),
-            commit: field("commit").map(parse_commit_id).transpose()?,
-            is_dirty: field("dirty") == Some(&true.into()),
-        })
-    }
-
-    /// Fails with `locked` if another transaction's lock excludes a read.
-    pub(super) async fn check_read(&self, tables: &Tables, read: &Step<'_>) -> Result<(), ErrorReply> {
-        if self.is_dirty {
-            return Ok(());
+            held: field("locks").map(Lock::parse_all).transpose()?.unwrap_or_default(),
+            releases: is_set("unlock"),
+        };
+        if locking.owner.is_none() && !locking.held.is_empty() {
+            return Err(ErrorReply::request("a context that has locks needs their owner"));
         }
-        check_step(&mut LockCheck::new(tables, None, self.owner.as_ref()), read).await
+        Ok(Self { locking, commit: field("commit").map(parse_commit_id).transpose()? })
     }
 
     /// Fails with `moved` unless the commit's ID has the groups of these steps.
@@ -69,51 +63,30 @@ impl Context {
 
     async fn groups(&self, tables: &Tables, used: Vec<&Table>) -> Result<Groups, ErrorReply> {
         let groups = CommitId::groups_of(&tables.catalog, used.iter().copied());
-        if groups.is_empty() || !self.needs_check(&used) {
+        if groups.is_empty() {
             return Ok(groups);
         }
-        let locks = SystemTable::LOCKS.open(&tables.catalog).await?;
-        Ok(CommitId::groups_of(&tables.catalog, used.into_iter().chain([&*locks])))
+        let further = self.locking.further_tables(&tables.catalog, &used).await?;
+        Ok(CommitId::groups_of(&tables.catalog, used.into_iter().chain(further.iter().map(|table| &**table))))
     }
 
-    fn needs_check(&self, used: &[&Table]) -> bool {
-        let has_epoch = used.iter().any(|table| table.schema().lock_epoch().is_some());
-        !self.is_dirty && (has_epoch || !self.locks.is_empty())
-    }
-
-    /// Makes the commit depend on the explicit locks, and gives it its ID. Call this after the steps have run, because
-    /// they bring the tables' lock epochs up to date.
+    /// Makes the commit depend on the explicit locks, and gives it its ID. Call this after the steps have run.
     pub(super) async fn prepare_commit(
         &self,
         tables: &Tables,
         transaction: &Transaction,
         steps: &[&Step<'_>],
     ) -> Result<(), ErrorReply> {
-        let used = distinct_tables(steps);
-        if self.needs_check(&used) {
-            // A local or eventual table cannot share a commit with the lock table of a cluster.
-            let is_atomic = tables.catalog.router().member_name().is_none()
-                || used.iter().all(|table| tables.catalog.directory().is_transactional(&table.name()));
-            Box::pin(self.check_locks(
-                LockCheck::new(tables, is_atomic.then_some(transaction), self.owner.as_ref()),
-                steps,
-            ))
-            .await?;
-        }
+        self.locking.prepare_commit(tables, transaction, (steps, &distinct_tables(steps))).await?;
         if let Some(id) = self.commit.as_ref().filter(|id| !id.groups.is_empty()) {
             transaction.set_commit_id(id.clone());
         }
         Ok(())
     }
 
-    async fn check_locks(&self, mut check: LockCheck<'_>, steps: &[&Step<'_>]) -> Result<(), ErrorReply> {
-        for lock in &self.locks {
-            check.check_held(lock).await?;
-        }
-        for step in steps {
-            check_step(&mut check, step).await?;
-        }
-        Ok(())
+    /// Call this after the steps have been committed.
+    pub(super) async fn finish(&self, tables: &Tables, steps: &[&Step<'_>]) {
+        self.locking.finish(&tables.catalog, &distinct_tables(steps)).await;
     }
 }
 
@@ -125,29 +98,6 @@ fn distinct_tables<'s>(steps: &[&'s Step<'_>]) -> Vec<&'s Table> {
         }
     }
     tables
-}
-
-async fn check_step(check: &mut LockCheck<'_>, step: &Step<'_>) -> Result<(), ErrorReply> {
-    if step.table.schema().lock_epoch().is_some() {
-        for access in accesses(step) {
-            Box::pin(check.check_free(&step.table, access)).await?;
-        }
-    }
-    Ok(())
-}
-
-/// The locks that Mnesia would take for a step.
-fn accesses(step: &Step<'_>) -> Vec<Lock> {
-    let on = |key: Option<&Term>, is_write| Lock::on_table(step.table.name(), key.cloned(), is_write);
-    match (step.verb, step.args) {
-        ("read", [key]) => vec![on(Some(key), false)],
-        ("read_many", [Term::List(keys)]) => keys.iter().map(|key| on(Some(key), false)).collect(),
-        ("delete" | "update_counter", [key, ..]) => vec![on(Some(key), true)],
-        ("write" | "insert_new" | "delete_object", [Term::Tuple(record), ..]) => {
-            vec![on(record.get(1), true)]
-        }
-        _ => vec![on(None, false)],
-    }
 }
 
 fn parse_commit_id(term: &Term) -> Result<CommitId, ErrorReply> {

@@ -23,6 +23,8 @@ use crate::tables::{Tables, is_long, split_request};
 
 /// The maximum size of an attempt's ID. It is enough for any encoded Erlang reference.
 const MAX_ID_BYTES: usize = 2_048;
+/// How often a commit is tried if the lock that has excluded it is gone by the time it is looked for.
+const COMMITS_AMONG_LOCKS: usize = 8;
 
 /// An entry of the client's log.
 pub(super) enum Logged<'t> {
@@ -82,7 +84,11 @@ pub(super) async fn open(
     let id = parse_id(id)?;
     drop(tables.attempts.take(id));
     let request = &ReadRequest::parse(tables, steps, wanted)?;
-    context.check_read(tables, &request.wanted).await?;
+    let reply = run_first(tables, id, request).await?;
+    request.check_locks(tables, id, context).await.map(|()| reply)
+}
+
+async fn run_first(tables: &Tables, id: &[u8], request: &ReadRequest<'_>) -> Result<Reply, ErrorReply> {
     if let Some(attempt) = tables.attempts.begin(tables.catalog.clone()).await
         && let Some(reply) = request.run_and_store(tables, id, attempt).await?
     {
@@ -110,11 +116,12 @@ pub(super) async fn next(
     let id = parse_id(id)?;
     let attempt = tables.attempts.take(id).ok_or_else(not_open)?;
     let request = ReadRequest::parse(tables, steps, wanted)?;
-    context.check_read(tables, &request.wanted).await?;
-    if attempt.retried.is_some() {
-        return retried::next(tables, (id, attempt), &request, (steps, wanted)).await;
-    }
-    request.run_and_store(tables, id, attempt).await?.ok_or_else(not_open)
+    let reply = if attempt.retried.is_some() {
+        retried::next(tables, (id, attempt), &request, (steps, wanted)).await?
+    } else {
+        request.run_and_store(tables, id, attempt).await?.ok_or_else(not_open)?
+    };
+    request.check_locks(tables, id, context).await.map(|()| reply)
 }
 
 pub(super) fn not_open() -> ErrorReply {
@@ -137,8 +144,19 @@ pub(super) async fn commit(tables: &Tables, steps: &Term, context: &Context) -> 
         let results = replay(&transaction, log).await?;
         context.prepare_commit(tables, &transaction, steps).await.map(|()| results)
     };
-    let results = tables.catalog.transaction(body).await?;
-    Ok(Answer::value(&Term::List(results)).into())
+    for _ in 0..COMMITS_AMONG_LOCKS {
+        match tables.catalog.transaction(body).await {
+            Err(ErrorReply { reason: Reason::Locked, detail: None, .. }) => {
+                Box::pin(context.locking.explain(&tables.catalog, steps)).await?;
+            }
+            Err(refusal) => return Err(refusal),
+            Ok(results) => {
+                context.finish(tables, steps).await;
+                return Ok(Answer::value(&Term::List(results)).into());
+            }
+        }
+    }
+    Err(TableError::Conflict.into())
 }
 
 impl<'t> ReadRequest<'t> {
@@ -160,6 +178,11 @@ impl<'t> ReadRequest<'t> {
         let objects = read.run_in_transaction(transaction, &table).await?;
         let token = Some(content_token(&objects));
         Ok(Found { read, table, objects, token, max_bytes: tables.max_answer_bytes })
+    }
+
+    /// Closes the attempt if another transaction's lock excludes the read.
+    async fn check_locks(&self, tables: &Tables, id: &[u8], context: &Context) -> Result<(), ErrorReply> {
+        context.locking.check_read(tables, &self.wanted).await.inspect_err(|_| drop(tables.attempts.take(id)))
     }
 
     /// Adds the request's size and tables to an attempt. Returns `false` if a table was replaced.

@@ -65,6 +65,7 @@ pub(super) async fn finish(
         }
     };
     let (results, _) = run(tables, (id, attempt), (&earlier, &log), apply, true).await?;
+    context.finish(tables, &all).await;
     Ok(Answer::value(&Term::List(results)).into())
 }
 
@@ -133,7 +134,9 @@ async fn run<T, F: Future<Output = Result<T, ReplayError>>>(
         match retries.end_attempt(result.as_ref().map(drop).ok_or(TableError::Conflict)).await {
             AttemptEnd::Committed => return result.map(|result| (result, attempt)).ok_or_else(not_open),
             AttemptEnd::Retried(next) => attempt.transaction = next,
-            AttemptEnd::Expired | AttemptEnd::Failed(TableError::Aborted(_)) => return Err(not_open()),
+            AttemptEnd::Expired | AttemptEnd::Failed(TableError::Aborted(_) | TableError::Locked) => {
+                return Err(not_open());
+            }
             AttemptEnd::Failed(cause) => return Err(cause.into()),
         }
         replayed = Some(parse_log(tables, earlier)?.0);

@@ -116,6 +116,7 @@ fn load_rows(engine: &mut Engine) -> Result<StateMachine, GroupError> {
     engine.remove_unused_trees();
     let previous = shared.store.copies();
     engine.base.machine.transactions.announce_writes(&shared.store);
+    shared.store.locks.install(engine.base.locks.clone());
     shared.store.receipts.note_gap();
     let loading =
         shared.store.install_snapshot(&engine.base.tables, &directory.manifest().checkpoints, directory)?;

@@ -289,6 +289,7 @@ impl Engine {
             hard: self.member.log().hard(),
             machine: self.machine.clone(),
             tables: tables.to_vec(),
+            locks: self.context.shared.store.locks.save(),
             ..self.base.clone()
         }
     }

@@ -205,6 +205,7 @@ impl StateMachine {
                 None => all.queue.renew(id, index),
             },
             Step::Expire(until) => all.queue.cancel(None, until),
+            Step::Explicit(step) => to.store.locks.apply(&step, self.time_ms)?,
         }
         Ok(Answer::Step(true))
     }
@@ -316,7 +317,9 @@ impl StateMachine {
             (self.guards.creation_index(table) <= prepared.index).then_some(Check::Schema { table, version })
         };
         let checks: Vec<_> = prepared.tables.iter().filter_map(pass).collect();
-        let mut ops = Commit::decode(&prepared.commit)?.ops;
+        let commit = Commit::decode(&prepared.commit)?;
+        store.locks.release_after(&commit);
+        let mut ops = commit.ops;
         ops.retain(|op| checks.iter().any(|check| check.table() == op.table));
         self.recent_writes.record(&ops, index);
         let commit = Commit { time_ms: prepared.time_ms, checks, ops, with_before: false };

@@ -31,6 +31,7 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::SchemaEpoch { .. }
                 | Check::Definition { .. }
                 | Check::Locked { .. }
+                | Check::Locks { .. }
                 | Check::Pipeline { .. }
                 | Check::Request { .. } => true,
                 Check::Scan { .. }
@@ -53,7 +54,7 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
             true
         }
         // These are evaluated separately, because they fail with other errors.
-        Check::SchemaEpoch { .. } | Check::Unused { .. } => true,
+        Check::SchemaEpoch { .. } | Check::Unused { .. } | Check::Locks { .. } => true,
         Check::Scan { .. } | Check::Listing { .. } => false,
     }
 }
@@ -85,13 +86,13 @@ impl Store {
         let op = commit.ops.first()?;
         let copy = tables.get(&op.table).filter(|copy| !copy.is_disc_only())?;
         let at = copy.at(op.op.key()?);
-        let answer = self.commit_row(copy, at, commit.time_ms, &op.op, &commit.checks, given);
+        let answer = self.commit_row(copy, at, commit.time_ms, &op.op, Some(commit), given);
         Some(answer.map(|((clock, outcome), logged)| {
             (Applied { clock, outcomes: [outcome].into(), before: None }, logged)
         }))
     }
 
-    /// Applies an operation to an in-memory row if the checks still hold. All checks must refer to this row
+    /// Applies an operation to an in-memory row if the checks of its commit still hold. They must refer to this row
     /// or its table.
     pub(crate) fn commit_row(
         &self,
@@ -99,9 +100,10 @@ impl Store {
         at: HashedKey<'_>,
         time_ms: u64,
         op: &Op<'_>,
-        checks: &[Check<'_>],
+        commit: Option<&Commit<'_>>,
         given: Precondition<'_>,
     ) -> Result<(OpResult, Appended), StoreError> {
+        let checks = commit.map_or(&[][..], |commit| &commit.checks);
         let large = LargeRows::build(std::iter::once((copy.spec().kind, op)));
         let journal = self.journal();
         let (pending_entry, mut shard) = loop {
@@ -130,6 +132,7 @@ impl Store {
             for check in checks {
                 check.check_epoch(copy)?;
             }
+            commit.map_or(Ok(()), |commit| self.check_local_locks(commit, copy))?;
         }
         given.check(copy, &shard, at.key)?;
         let indexes = copy.indexes_to_update();

@@ -126,7 +126,7 @@ impl<'a> Attempt<'a> {
     /// The conditions on this node's replicas that must still hold when the writes are applied.
     pub(super) fn checks(&self) -> Vec<Check<'_>> {
         let ReplicaReads { schemas, swapped, scans, listings, .. } = &self.replica;
-        let mut checks = Vec::with_capacity(schemas.len() + swapped.len() + self.overlay.entries().len());
+        let mut checks = Vec::with_capacity(schemas.len() + swapped.len() + self.overlay.entries().len() + 1);
         for noted in schemas {
             checks.push(Check::Schema { table: noted.table, version: noted.version });
         }

@@ -4,6 +4,7 @@
 //! anywhere else changes the source of its rows (`remote.rs`).
 
 mod eventual;
+mod locks;
 mod nested;
 mod reads;
 mod remote;

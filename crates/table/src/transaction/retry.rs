@@ -14,6 +14,8 @@ use crate::error::TableError;
 pub enum Again {
     /// Something that the attempt has read has changed, or is locked. Holds that row or table, if it is known.
     Conflict(Option<(TableId, Option<Box<[u8]>>)>),
+    /// Another transaction has an explicit lock on a row of the attempt.
+    Locked,
     /// The attempt needs a lock that can only be taken before it starts.
     Unlocked,
     /// This table has moved, or is fenced for a move or a restore.
@@ -41,6 +43,7 @@ impl From<TableError> for Stop {
     fn from(error: TableError) -> Self {
         match error {
             TableError::Conflict => Again::Conflict(None).into(),
+            TableError::Locked => Again::Locked.into(),
             TableError::Transforming(table) => Again::Relocated(table).into(),
             other => Self::Failed(other),
         }
@@ -51,7 +54,7 @@ impl From<TableError> for Stop {
 impl From<Stop> for TableError {
     fn from(stop: Stop) -> Self {
         match stop {
-            Stop::Again(Again::Conflict(_) | Again::Unlocked) => Self::Conflict,
+            Stop::Again(Again::Conflict(_) | Again::Locked | Again::Unlocked) => Self::Conflict,
             Stop::Again(Again::Relocated(table) | Again::Outdated(table)) => Self::Transforming(table),
             Stop::Failed(error) => error,
         }
@@ -80,7 +83,7 @@ impl Rejection {
     /// Whether other writers have caused it, or must first be locked out.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
-        matches!(self.stop, Stop::Again(Again::Conflict(_) | Again::Unlocked))
+        matches!(self.stop, Stop::Again(Again::Conflict(_) | Again::Locked | Again::Unlocked))
     }
 
     /// Ends the transaction, and returns the cause.

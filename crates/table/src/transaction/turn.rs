@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::TransactionOptions;
 use super::cross_group::{Coordinator, RowLock};
+use super::lock_use::LockUse;
 use super::retry::{Again, Rejection, Stop};
 use super::retry_queues::{ContestedRow, Place, RetryQueues, WRITER_WAIT, with_timeout};
 use super::retry_time::RetryTime;
@@ -78,6 +79,7 @@ struct Contention {
     locks: Option<Coordinator>,
     /// The tables and partitions that `locks` covers whole.
     locked_whole: BTreeSet<Destination>,
+    explicit: LockUse,
 }
 
 /// The rows of a rejected attempt.
@@ -133,6 +135,15 @@ impl Turn {
         locking.map(|of| of.locked_whole.clone()).unwrap_or_default()
     }
 
+    #[inline]
+    pub(super) fn lock_use(&self) -> &LockUse {
+        self.contention.as_ref().map_or(&LockUse::Waits, |of| &of.explicit)
+    }
+
+    pub(super) fn set_lock_use(&mut self, lock_use: LockUse) {
+        self.contention().explicit = lock_use;
+    }
+
     fn retry_ms(&self) -> u64 {
         self.options.map_or(COMMAND_RETRY_MS, |options| options.deadline_ms)
     }
@@ -175,18 +186,22 @@ impl Turn {
     /// Waits until the next attempt should start.
     ///
     /// # Errors
-    /// `Aborted` if the retry time has passed.
+    /// `Aborted` if the retry time has passed; `Locked` if the transaction reports explicit locks.
     #[cold]
     pub(super) fn await_next(mut self, catalog: &Catalog, again: Again) -> Boxed<'_, Self> {
         Box::pin(async move {
             let is_command = !self.is_of_closure();
             let contention = self.contention();
+            if matches!((&again, &contention.explicit), (Again::Locked, LockUse::Reports(_))) {
+                return Err(TableError::Locked);
+            }
             let is_free = contention.is_free(&again);
             if !is_free {
                 contention.count(catalog, &again)?;
             }
             match again {
                 Again::Conflict(row) => contention.escalate(catalog, row, is_command).await,
+                Again::Locked => contention.await_explicit_lock(catalog).await,
                 Again::Unlocked if is_free => contention.lock(catalog, NEEDED_LOCK_WAIT).await,
                 Again::Unlocked => contention.lock(catalog, contention.time.left()).await,
                 Again::Relocated(_) => contention.pause().await,
@@ -232,6 +247,9 @@ impl Contention {
         Err(TableError::Aborted(match again {
             Again::Conflict(_) | Again::Unlocked => {
                 format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it")
+            }
+            Again::Locked => {
+                format!("an Erlang transaction kept its rows locked for {waited_ms} ms; retry it")
             }
             Again::Relocated(table) | Again::Outdated(table) => {
                 let table = describe_table(table);
@@ -293,7 +311,8 @@ impl Contention {
         let Some(catalog) = catalog.router.catalog() else { return };
         let mut rows = self.fetched.clone();
         let needs_all = self.conflicts >= CONFLICTS_BEFORE_BLOCKING || self.unlocked > 0 || !rows.is_empty();
-        rows.extend(catalog.row_locks(if needs_all { &self.used } else { &self.queued }));
+        let here = if needs_all { &self.used } else { &self.queued };
+        rows.extend(catalog.row_locks(here.iter().filter(|(table, _)| table.is_shared())));
         if rows.len() > LOCKED_ROWS_MAX || self.conflicts >= CONFLICTS_BEFORE_WHOLE_TABLES {
             rows = rows.into_iter().map(RowLock::widened).collect();
         }
@@ -322,6 +341,14 @@ impl Contention {
         };
         self.locks = timeout(limit, locking).await.ok().and_then(Result::ok);
         if self.locks.is_none() {
+            self.pause().await;
+        }
+    }
+
+    async fn await_explicit_lock(&mut self, catalog: &Catalog) {
+        self.release();
+        let rows = self.fetched.iter().cloned().chain(catalog.row_locks(&self.used)).collect();
+        if !self.explicit.await_one(catalog, rows, self.time.left()).await {
             self.pause().await;
         }
     }

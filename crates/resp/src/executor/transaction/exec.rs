@@ -184,6 +184,7 @@ struct Exec<'e> {
 /// not to use the router, which otherwise waits for its end.
 fn is_transient(rejection: &Rejection, is_guarded: bool, is_routed: bool) -> bool {
     is_guarded && rejection.is_conflict()
+        || matches!(rejection.stop(), Stop::Again(Again::Locked))
         || !is_routed && matches!(rejection.stop(), Stop::Again(Again::Relocated(_)))
 }
 

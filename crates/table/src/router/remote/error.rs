@@ -105,6 +105,7 @@ pub enum RemoteError {
     SearchTooLarge(usize),
     Protected,
     OutOfMemory(Shortage),
+    Locked,
 }
 
 impl From<TableError> for RemoteError {
@@ -130,6 +131,7 @@ impl From<TableError> for RemoteError {
             TableError::SearchTooLarge(bytes) => Self::SearchTooLarge(bytes),
             TableError::CrossGroup(_) => Self::CrossGroup,
             TableError::Conflict => Self::Conflict,
+            TableError::Locked => Self::Locked,
             TableError::Aborted(cause) => Self::Aborted(cause),
             TableError::ReadOnlyTransaction => Self::ReadOnlyTransaction,
             TableError::SnapshotExpired(StoreError::SnapshotExpired(cause)) => {
@@ -174,6 +176,7 @@ impl RemoteError {
             Self::SearchTooLarge(bytes) => TableError::SearchTooLarge(bytes),
             Self::CrossGroup => TableError::CrossGroup(table),
             Self::Conflict => TableError::Conflict,
+            Self::Locked => TableError::Locked,
             Self::Aborted(cause) => TableError::Aborted(cause),
             Self::ReadOnlyTransaction => TableError::ReadOnlyTransaction,
             Self::SnapshotExpired(cause) => StoreError::SnapshotExpired(causes.intern(cause)).into(),

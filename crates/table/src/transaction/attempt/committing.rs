@@ -29,7 +29,11 @@ impl Attempt<'_> {
     pub fn commit(&mut self, catalog: &Catalog, further: Vec<Check<'_>>) -> Committing {
         debug_assert!(self.again.is_none(), "an attempt that has conflicted does not commit");
         let (mut turn, id) = (std::mem::take(&mut self.turn), self.commit_id.take());
-        if !self.needs_commit() && further.is_empty() && self.groups.is_none() {
+        if !self.needs_commit()
+            && further.is_empty()
+            && self.groups.is_none()
+            && !turn.lock_use().has_held_locks()
+        {
             return CommitResult::Ready(Ok(Applied::default()));
         }
         let groups = self.groups.take();
@@ -56,7 +60,8 @@ impl Attempt<'_> {
             let stop = explain(&turn, StoreError::WriteLocked(table), |cause| catalog.explain(cause));
             return CommitResult::Ready(Err(reject(turn, stop, &commit)));
         }
-        if let Some(Err(cause)) = id.map(|id| id.add_to(catalog, &mut commit)) {
+        let checked = turn.lock_use().add_check(catalog, &mut commit);
+        if let Err(cause) = checked.and_then(|()| id.map_or(Ok(()), |id| id.add_to(catalog, &mut commit))) {
             return CommitResult::Ready(Err(reject(turn, cause.into(), &commit)));
         }
         if !this.replica.listings.is_empty()
@@ -125,7 +130,8 @@ impl Attempt<'_> {
     }
 
     fn in_flight(&self, catalog: &Catalog, turn: Turn, commit: &Commit<'_>) -> InFlight {
-        let used = if self.has_reads() { self.used_rows(&commit.ops) } else { UsedRows::default() };
+        let may_wait = self.has_reads() || commit.lock_check().is_some();
+        let used = if may_wait { self.used_rows(&commit.ops) } else { UsedRows::default() };
         InFlight { turn, used, tables: catalog.commit_tables() }
     }
 }

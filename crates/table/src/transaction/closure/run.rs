@@ -139,7 +139,11 @@ impl Transaction {
         }
         let attempt = &mut state.attempt;
         // All reads are of one state, so without writes there is nothing to validate.
-        if !has_succeeded || !attempt.has_ops() && !attempt.groups().is_some_and(|of| of.depends_on_locks()) {
+        let depends_on_locks = || {
+            attempt.groups().is_some_and(|of| of.depends_on_locks())
+                || attempt.turn.lock_use().has_held_locks()
+        };
+        if !has_succeeded || !attempt.has_ops() && !depends_on_locks() {
             attempt.turn.release();
             return None;
         }

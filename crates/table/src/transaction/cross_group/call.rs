@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, TryFutureExt as _, join_all, select_ok};
 use mnemon_store::receipts::RequestId;
-use mnemon_store::two_phase::{Claim, Step, TransactionId};
+use mnemon_store::two_phase::{Step, TransactionId};
 use mnemon_store::{Group, GroupId, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -22,6 +22,7 @@ use crate::router::{
     Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected, Router,
 };
 use crate::table::Table;
+use crate::transaction::explicit_locks::{LockReply, LockRequest};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
@@ -41,6 +42,8 @@ pub(super) enum Request {
     DateKeys(GroupKeys),
     /// Needs format level 19.
     ReadKeys(GroupKeys, Option<Date>),
+    /// Needs format level 19.
+    Explicit(LockRequest),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,6 +56,7 @@ pub(super) enum Reply {
     Targets(Vec<Target>),
     Date(Date),
     Keys(Vec<Found>),
+    Explicit(LockReply),
 }
 
 /// The error comes with the name of its table.
@@ -65,6 +69,7 @@ impl Request {
             Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
             Self::ReadRow(to, _) => vec![to],
             Self::DateKeys(keys) | Self::ReadKeys(keys, _) => vec![&keys.first],
+            Self::Explicit(request) => request.rows().iter().map(|row| &row.to).collect(),
             Self::Locate(all) => all.iter().collect(),
             Self::Step(_) | Self::Validate(_) | Self::ValidateScans(..) | Self::Receipt(_) => Vec::new(),
         }
@@ -89,6 +94,17 @@ impl Catalog {
     pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<bool, TableError> {
         match self.ask_group(group, Request::Step(step)).await? {
             Reply::Flag(flag) => Ok(flag),
+            _ => Err(undecodable()),
+        }
+    }
+
+    pub(in crate::transaction) async fn ask_group_about_locks(
+        &self,
+        group: GroupId,
+        request: LockRequest,
+    ) -> Result<LockReply, TableError> {
+        match self.ask_group(group, Request::Explicit(request)).await? {
+            Reply::Explicit(reply) => Ok(reply),
             _ => Err(undecodable()),
         }
     }
@@ -133,7 +149,7 @@ impl Catalog {
         Some(run(&*group, tables?, request).await.map_err(|cause| self.explain_step(cause)))
     }
 
-    pub(super) fn explain_step(&self, cause: StoreError) -> TableError {
+    pub(in crate::transaction) fn explain_step(&self, cause: StoreError) -> TableError {
         match cause {
             // The transaction was aborted, or the next attempt finds out what has happened to the table.
             StoreError::Cancelled | StoreError::NoTable(_) | StoreError::NoIndex { .. } => {
@@ -163,12 +179,7 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
     match request {
         Request::Step(step) => group.transact(step.clone()).await.map(Reply::Flag),
         Request::Lock(id, rows) => {
-            let claims = rows.iter().zip(&tables).map(|(row, table)| Claim {
-                table: table.first_version().id(),
-                key: row.key.clone(),
-                is_exclusive: row.is_exclusive,
-                is_value: row.is_value,
-            });
+            let claims = rows.iter().zip(&tables).map(|(row, table)| row.claim(table.first_version().id()));
             let is_locked = group.transact(Step::Lock(*id, claims.collect())).await?;
             // A lock does not protect the successor of a table that was replaced during the wait.
             tables.iter().try_for_each(|table| group.store().copy(table.first_version().id()).map(drop))?;
@@ -191,6 +202,9 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
         Request::ReadKeys(keys, since) => keys.read(group, &tables[0], *since).await.map(Reply::Keys),
         Request::Locate(_) => {
             tables.iter().map(|table| Target::of(table)).collect::<Result<_, _>>().map(Reply::Targets)
+        }
+        Request::Explicit(request) => {
+            request.run((group.store(), Some(group)), &tables).await.map(Reply::Explicit)
         }
         Request::Receipt(id) => {
             group.transact(Step::Inquire(id.message)).await?;

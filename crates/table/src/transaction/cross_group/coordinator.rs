@@ -60,7 +60,7 @@ impl Default for Coordinators {
 }
 
 impl Coordinators {
-    pub(super) fn next_id(&self) -> TransactionId {
+    pub(in crate::transaction) fn next_id(&self) -> TransactionId {
         TransactionId { coordinator: self.id, number: self.attempts.fetch_add(1, Ordering::Relaxed) }
     }
 

@@ -26,12 +26,13 @@ use super::row_lock::RowLock;
 use super::rows::{Extent, Found, FoundRows, Piece, Target, WantedRows};
 use super::validation::{Reads, WatchedKey};
 use crate::catalog::Catalog;
-use crate::directory::Partitioned;
+use crate::directory::{Partitioned, database_number};
 use crate::error::TableError;
 use crate::router::Destination;
 use crate::router::remote::undecodable;
 use crate::schema::Schema;
 use crate::table::Table;
+use crate::transaction::lock_use::LockUse;
 use crate::transaction::retry::{Again, Rejection, Stop};
 use crate::transaction::turn::{Turn, UsedRows};
 use instant::Instant;
@@ -348,7 +349,8 @@ impl Groups {
         id: Option<Box<CommitId>>,
     ) -> Result<Applied, Rejection> {
         let commit = Commit::decode(encoded).map_err(|cause| Rejection::failed(cause.into()))?;
-        let Err(stop) = self.coordinate(&commit, turn.take_locks(), id).await else {
+        let locks = turn.take_locks();
+        let Err(stop) = self.coordinate(&commit, (locks, turn.lock_use()), id).await else {
             for (table, used) in &self.tables {
                 let adds_row = |of: &TableOp<'_>| !matches!(of.op.unnamed(), Op::Delete { .. } | Op::Clear);
                 if commit.ops.iter().any(|of| of.table == *table && adds_row(of)) {
@@ -363,11 +365,15 @@ impl Groups {
 
     async fn coordinate(
         &mut self,
-        Commit { checks, ops, .. }: &Commit<'_>,
-        locks: Option<Coordinator>,
+        on_handles @ Commit { checks, ops, .. }: &Commit<'_>,
+        (locks, lock_use): (Option<Coordinator>, &LockUse),
         id: Option<Box<CommitId>>,
     ) -> Result<(), Stop> {
-        self.locate(ops).await?;
+        self.locate(ops, lock_use).await?;
+        let mut checks = checks.clone();
+        if lock_use.checks(&self.catalog, on_handles) {
+            checks.extend(self.lock_checks(lock_use)?);
+        }
         let (ops, mut reads) = (self.stored_ops(ops)?, self.reads());
         reads.checks.extend(self.pieces.values().flat_map(Piece::checks));
         if locks.is_none() && ops.is_empty() && checks.is_empty() && !self.depends_on_locks() {
@@ -377,7 +383,7 @@ impl Groups {
         let whole = self.tables.values().filter(|used| used.is_used_whole).flat_map(UsedTable::destinations);
         reads.checks.extend(whole.map(|to| Check::Locked { table: self.pieces[&to].table }));
         reads.checks.extend(self.scans.iter().map(|scan| scan.read.check()));
-        let mut commit = Commit { checks: [checks.clone(), reads.checks].concat(), ops, ..Commit::default() };
+        let mut commit = Commit { checks: [checks, reads.checks].concat(), ops, ..Commit::default() };
         let (tables, mut values) =
             (self.tables.values().map(|used| used.handle.clone()).collect(), Vec::new());
         let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog.clone()));
@@ -390,14 +396,26 @@ impl Groups {
         Ok(committed?.await?)
     }
 
-    /// Finds the stored tables that a closure writes without having read them, with one request per group.
-    async fn locate(&mut self, ops: &[TableOp<'_>]) -> Result<(), Stop> {
+    /// One check of the explicit locks for each group in which the attempt has used records.
+    fn lock_checks(&self, lock_use: &LockUse) -> Result<Vec<Check<'static>>, TableError> {
+        let of_records = self.pieces.iter().filter(|(to, _)| database_number(to.table()).is_none());
+        let by_group = BTreeMap::from_iter(of_records.map(|(_, piece)| (piece.table.slot(), piece.table)));
+        let stored = |to: &Destination| self.pieces.get(to).map(|piece| piece.table);
+        by_group.into_values().map(|table| lock_use.check_in(table, stored)).collect()
+    }
+
+    /// Finds the stored tables that a closure writes or has locked without having read them, with one request per group.
+    async fn locate(&mut self, ops: &[TableOp<'_>], lock_use: &LockUse) -> Result<(), Stop> {
         let mut by_group = BTreeMap::<GroupId, BTreeMap<Destination, TableId>>::new();
-        for TableOp { table, op } in ops {
-            let to = op.key().and_then(|key| self.destination(*table, key));
-            if let Some(to) = to.filter(|to| !self.pieces.contains_key(to)) {
-                by_group.entry(self.group_of(&to)?).or_default().insert(to, *table);
-            }
+        let written = ops
+            .iter()
+            .filter_map(|TableOp { table, op }| Some((self.destination(*table, op.key()?)?, *table)));
+        let locked = lock_use.held_rows().filter_map(|row| {
+            let (table, _) = self.tables.iter().find(|(_, used)| used.schema.name() == row.to.table())?;
+            Some((row.to.clone(), *table))
+        });
+        for (to, table) in written.chain(locked).filter(|(to, _)| !self.pieces.contains_key(to)) {
+            by_group.entry(self.group_of(&to)?).or_default().insert(to, table);
         }
         let mut asked = Vec::new();
         for (group, tables) in &by_group {

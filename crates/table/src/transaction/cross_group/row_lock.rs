@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mnemon_store::TableId;
+use mnemon_store::two_phase::Claim;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -23,7 +25,16 @@ impl RowLock {
     /// The lock for a row or a scan. A row that was only read is locked for writing too, because the attempt may
     /// have ended before its write.
     pub(crate) fn new(to: Destination, key: Option<&[u8]>) -> Self {
-        Self { to, key: key.map(ByteBuf::from), is_exclusive: key.is_some(), is_value: false }
+        Self::with_mode(to, key, key.is_some())
+    }
+
+    pub(crate) fn with_mode(to: Destination, key: Option<&[u8]>, is_exclusive: bool) -> Self {
+        Self { to, key: key.map(ByteBuf::from), is_exclusive, is_value: false }
+    }
+
+    /// The same lock on the stored table of its destination.
+    pub(crate) fn claim(&self, table: TableId) -> Claim {
+        Claim { table, key: self.key.clone(), is_exclusive: self.is_exclusive, is_value: self.is_value }
     }
 
     /// The lock for writing to all rows.
@@ -56,7 +67,7 @@ impl Catalog {
                 .or_insert_with(|| self.directory().table_with_id(*table).map(|table| table.name()));
             Some(RowLock::new(Destination::whole(name.clone()?), key.as_deref()))
         };
-        rows.into_iter().filter(|(table, _)| table.is_shared()).filter_map(lock).collect()
+        rows.into_iter().filter_map(lock).collect()
     }
 
     /// The locks to request for these rows, of which some may no longer be in a Raft group.

@@ -7,8 +7,8 @@ use mnemon_table::{Catalog, Detail, Event, Object, Subscription, Table, TableErr
 use mnemon_term::{Record, Term};
 use tokio::time::timeout;
 
-use super::lock::Resource;
 use super::queue::Queue;
+use crate::locks::lock::Resource;
 use crate::system_table::SystemTable;
 
 /// How long an owner keeps its locks without renewing them.

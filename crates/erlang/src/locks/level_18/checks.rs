@@ -10,12 +10,17 @@ use std::sync::Arc;
 use mnemon_table::{Catalog, Mark, Table, TableError, Transaction};
 use mnemon_term::Term;
 
-use super::lock::{Lock, Resource};
 use super::queue::Queue;
 use super::table::LockTable;
 use crate::answer::ErrorReply;
+use crate::locks::lock::{Lock, Resource};
 use crate::reason::Reason;
 use crate::tables::Tables;
+
+/// Whether a commit on these tables, by the owner of these locks, needs a [`LockCheck`].
+pub(crate) fn needs_check(used: &[&Table], held: &[Lock]) -> bool {
+    !held.is_empty() || used.iter().any(|table| table.schema().lock_epoch().is_some())
+}
 
 /// Checks the accesses of one request, and reads each queue once.
 pub(crate) struct LockCheck<'c> {
@@ -31,8 +36,25 @@ impl<'c> LockCheck<'c> {
         Self { tables, within, owner, queues: HashMap::new() }
     }
 
+    /// Checks that the owner still has its locks, and that no others exclude its accesses.
+    pub(crate) async fn run(
+        mut self,
+        held: &[Lock],
+        accesses: Vec<(&Table, Lock)>,
+    ) -> Result<(), ErrorReply> {
+        for lock in held {
+            self.check_held(lock).await?;
+        }
+        for (table, access) in accesses {
+            if table.schema().lock_epoch().is_some() {
+                self.check_free(table, access).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fails with `locked` if another owner's lock excludes an access to a table.
-    pub(crate) async fn check_free(&mut self, table: &Table, access: Lock) -> Result<(), ErrorReply> {
+    async fn check_free(&mut self, table: &Table, access: Lock) -> Result<(), ErrorReply> {
         let (tables, owner, epoch) = (self.tables, self.owner, table.schema().lock_epoch());
         match self.queue(&access.resource).await? {
             Some(queue) if queue.holder_against(owner, &access).is_some() => {
@@ -50,7 +72,7 @@ impl<'c> LockCheck<'c> {
     }
 
     /// Fails with `lock_lost` unless the owner still has a lock.
-    pub(crate) async fn check_held(&mut self, lock: &Lock) -> Result<(), ErrorReply> {
+    async fn check_held(&mut self, lock: &Lock) -> Result<(), ErrorReply> {
         let owner = self.owner;
         if self
             .queue(&lock.resource)
@@ -60,7 +82,7 @@ impl<'c> LockCheck<'c> {
         {
             return Ok(());
         }
-        Err(ErrorReply::new(Reason::LockLost, "a lock was not renewed in time; run the transaction again"))
+        Err(crate::locks::lost())
     }
 
     async fn queue(&mut self, resource: &Resource) -> Result<Option<&Queue>, TableError> {

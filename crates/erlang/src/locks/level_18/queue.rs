@@ -5,7 +5,7 @@
 
 use mnemon_term::Term;
 
-use super::lock::Lock;
+use crate::locks::Lock;
 
 /// A lock that an owner has, or waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
