@@ -1,7 +1,7 @@
 %% table_info, and the copies of a table in Mnesia's terms.
 -module(mnemon_info).
 
--export([table/2, schema/0, item/2, copies/1, replicas/1, storage_type/2]).
+-export([table/2, fixed/1, schema/0, item/2, copies/1, replicas/1, storage_type/2]).
 
 -define(ITEMS, [access_mode, active_replicas, all_nodes, arity, attributes, checkpoints, cookie, disc_copies,
                 disc_only_copies, external_copies, frag_properties, index, load_node, load_order, load_reason,
@@ -9,18 +9,29 @@
                 storage_properties, storage_type, subscribers, type, user_properties, version, where_to_commit,
                 where_to_read, where_to_write, wild_pattern]).
 
+-define(FIXED, [access_mode, arity, attributes, cookie, frag_properties, index, load_order, load_reason, local_content,
+                majority, master_nodes, record_name, type, user_properties, version, wild_pattern]).
+
 -spec table(term(), term()) -> term().
 table(schema, Item) ->
     mnemon_app:is_running() orelse mnemon:abort({no_exists, schema, Item}),
     item(schema(), Item);
 table(Tab, Item) ->
-    case Item =:= size andalso mnemon_mirror:read(Tab, fun(Mirror) -> ets:info(Mirror, size) end) of
-        {ok, Size} when is_integer(Size) -> Size;
-        _ -> stored(Tab, Item)
+    case mnemon_mirror:info(Tab, Item) of
+        {ok, Value} -> Value;
+        none -> stored(Tab, Item)
     end.
 
+%% The items that follow from a definition alone, for a node that has a mirror of the table.
+-spec fixed(mnemon_table:definition()) -> [{atom(), term()}].
+fixed(#{has_members := HasMembers} = Def) ->
+    Copies = [all_nodes, disc_copies, disc_only_copies, ram_copies],
+    [{where_to_read, node()}, {load_node, node()}, {storage_type, map_get(node(), map_get(holders, Def))}] ++
+        [{Item, item(Def, Item)} || Item <- ?FIXED ++ [Item || not HasMembers, Item <- Copies]].
+
 stored(Tab, Item) ->
-    try mnemon_table:fetch(Tab) of
+    IsCached = is_atom(Tab) andalso Item =/= all andalso mnemon_mirror:is_current(Tab),
+    try case IsCached of true -> mnemon_table:lookup(Tab); false -> mnemon_table:fetch(Tab) end of
         Def -> item(Def, Item)
     catch
         exit:{aborted, {no_exists, _}} -> missing(Tab, Item);
@@ -45,8 +56,8 @@ item(Def, all) -> [{Item, item(Def, Item)} || Item <- ?ITEMS];
 item(Def, Type) when Type =:= ram_copies; Type =:= disc_copies; Type =:= disc_only_copies ->
     [Node || {Node, Stored} <- copies(Def), Stored =:= Type];
 item(Def, all_nodes) -> [Node || {Node, _} <- copies(Def)];
-item(Def, where_to_commit) ->
-    Running = mnemon_cluster:members(running) ++ mnemon_members:running(),
+item(#{has_members := HasMembers} = Def, where_to_commit) ->
+    Running = [Node || HasMembers, Node <- mnemon_cluster:members(running)] ++ mnemon_members:running(),
     [Copy || {Node, _} = Copy <- copies(Def), lists:member(Node, Running)];
 item(Def, Item) when Item =:= active_replicas; Item =:= where_to_write ->
     [Node || {Node, _} <- item(Def, where_to_commit)];
@@ -59,7 +70,8 @@ item(#{holders := Holders} = Def, Item) when Item =:= where_to_read; Item =:= lo
     end;
 item(Def, storage_type) -> storage_type(Def, node());
 item(#{record_name := Name, arity := Arity}, wild_pattern) -> erlang:make_tuple(Arity, '_', [{1, Name}]);
-%% The node counts only the keys of a bag.
+item(#{type := bag, bag_records := Count}, size) when is_integer(Count) -> Count;
+%% The nodes count only the keys of a disk-only bag.
 item(#{name := Tab, type := bag, size := Keys}, size) when Keys > 0 ->
     mnemon_cursor:fold(dirty, fun(_, N) -> N + 1 end, 0, Tab, next);
 item(#{memory_bytes := Bytes}, memory) -> Bytes div erlang:system_info(wordsize);

@@ -1,10 +1,12 @@
 %% Finds, starts and reads the ETS mirrors of the tables of which this node has a copy.
 %%
 %% The ETS table of this module has a row {Tab, Pid, Mirror, Index, Version} for each of them. Mirror is []
-%% while it may be outdated. Any failure to read a mirror sends the read to the cluster.
+%% while it may be outdated. Any failure to read a mirror sends the read to the cluster. The rows {{Tab, Item}, Value}
+%% have its items of table_info.
 -module(mnemon_mirror).
 
--export([lookup/2, read/2, index_read/3, refresh/2, synchronously/1, follow/1, await/2, reload/1, start_all/0]).
+-export([lookup/2, read/2, index_read/3, info/2, is_current/1, refresh/2, catch_up/3, synchronously/1]).
+-export([follow/1, await/2, reload/1, start_all/0]).
 
 -define(RETRY_MS, 1000).
 
@@ -28,6 +30,16 @@ read(Tab, Read) ->
         _ -> none
     end.
 
+-spec is_current(term()) -> boolean().
+is_current(Tab) -> try ets:lookup_element(?MODULE, Tab, 3) =/= [] catch error:badarg -> false end.
+
+%% An item of table_info, if the table has a current mirror and that has the item.
+-spec info(term(), term()) -> {ok, term()} | none.
+info(Tab, Item) when Item =:= size; Item =:= memory ->
+    case read(Tab, fun(Mirror) -> ets:info(Mirror, Item) end) of {ok, undefined} -> none; Found -> Found end;
+info(Tab, Item) ->
+    case is_current(Tab) andalso rows({Tab, Item}) of [{_, Value}] -> {ok, Value}; _ -> none end.
+
 %% A superset of the records that have a value at an indexed position.
 -spec index_read(atom(), pos_integer(), term()) -> {ok, [tuple()]} | none.
 index_read(Tab, Pos, Value) ->
@@ -45,6 +57,28 @@ refresh(Tab, Keys) ->
     _ = [try erpc:receive_response(Request) catch error:{erpc, noconnection} -> ok end || Request <- Others],
     ok.
 
+%% Call this with the result of a read from the cluster. Returns once the mirror has no older version of those records.
+-spec catch_up(mnemon_table:definition(), tuple(), [tuple()]) -> ok.
+catch_up(#{name := Tab} = Def, Request, Records) ->
+    case rows(Tab) of
+        [{_, Pid, Mirror, _, _}] when Pid =/= self() ->
+            Found = mnemon_records:by_key(Def, Records),
+            Keys = try differing(Mirror, Def, Request, Found) catch error:badarg -> asked(Request) ++ maps:keys(Found) end,
+            _ = Keys =/= [] andalso call(Pid, {refresh, Keys}, infinity),
+            ok;
+        _ ->
+            ok
+    end.
+
+%% A search may return only some records of a bag's key.
+differing(Mirror, Def, Request, Found) ->
+    Lacks = [Key || {Key, Row} <- maps:to_list(Found), Row -- ets:lookup(Mirror, Key) =/= []],
+    Lacks ++ [Key || Key <- asked(Request), ets:lookup(Mirror, Key) -- maps:get(mnemon_table:key_id(Def, Key), Found, []) =/= []].
+
+asked({read, Key}) -> [Key];
+asked({read_many, Keys}) -> Keys;
+asked(_Search) -> [].
+
 -spec synchronously(fun(() -> Result)) -> Result.
 synchronously(Fun) ->
     Outer = put(?MODULE, sync),
@@ -56,6 +90,7 @@ follow(#{name := Tab, holders := Holders} = Def) ->
     IsWanted = mnemon_app:setting(local_reads, false) =:= true andalso
         lists:member(maps:get(node(), Holders, none), [ram_copies, disc_copies]),
     Version = maps:with([cookie, schema_version, wire, attributes, record_name, index], Def),
+    _ = IsWanted andalso ets:insert(?MODULE, [{{Tab, Item}, Value} || {Item, Value} <- mnemon_info:fixed(Def)]),
     _ = case [Row || {_, Pid, _, _, _} = Row <- rows(Tab), is_process_alive(Pid)] of
         [] when IsWanted ->
             Start = {mnemon_mirror_server, start_link, [Def, Version]},

@@ -1,7 +1,7 @@
 %% Keeps the ETS mirror of one table up to date.
 %%
 %% Events and this node's writes only name the keys that have changed. This process then reads them from the
-%% cluster. Its reads run one after another, so the mirror never returns to an older record.
+%% cluster, unless it already has an event's records. Its reads run one after another, so the mirror never returns to an older record.
 %%
 %% Invariant: the mirror is marked as current only after a load during which the subscription had no gap.
 -module(mnemon_mirror_server).
@@ -35,6 +35,12 @@ init({#{name := Tab} = Def, Version}) ->
     {ok, #state{definition = Def, rows = mnemon_mirror_rows:new(Def), feed = start_feed(Def, 0)}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> result().
+handle_call({refresh, _Keys}, From, #state{status = unsubscribed} = State) -> gen_server:reply(From, ok), proceed(State);
+handle_call({changed, Rows}, From, #state{rows = #{records := Records}} = State) ->
+    case [Key || {Key, Row} <- Rows, ets:lookup(Records, Key) =/= Row] of
+        [] -> gen_server:reply(From, ok), proceed(State);
+        Keys -> handle_call({refresh, Keys}, From, State)
+    end;
 handle_call({refresh, Keys}, From, State) -> proceed(State#state{refreshes = [{From, Keys} | State#state.refreshes]});
 handle_call(await, From, State) -> proceed(State#state{waiters = [From | State#state.waiters]}).
 
@@ -61,7 +67,8 @@ handle_info(_Message, State) ->
 terminate(_Reason, #state{definition = #{name := Tab}, feed = Feed, rows = Rows}) ->
     stop_feed(Feed),
     mnemon_mirror_rows:delete(Rows),
-    ets:delete(mnemon_mirror, Tab).
+    ets:delete(mnemon_mirror, Tab),
+    ets:match_delete(mnemon_mirror, {{Tab, '_'}, '_'}).
 
 proceed(#state{status = current, waiters = [_ | _] = Waiters} = State) ->
     _ = [gen_server:reply(From, current) || From <- Waiters],
@@ -142,10 +149,10 @@ start_feed(#{name := Tab} = Def, Delay) ->
 -spec poll(pid(), {node(), binary()}, mnemon_table:definition()) -> no_return().
 poll(Server, Session, #{name := Tab} = Def) ->
     Events = mnemon_rpc:value(Tab, mnemon_feed:next_events(Session, Def)),
-    Keys = [element(2, hd(New ++ Old)) || {changed, _, Old, New} <- Events, New ++ Old =/= []],
+    Rows = [{element(2, hd(New ++ Old)), mnemon_table:from_wire(Def, New)} || {changed, _, Old, New} <- Events, New ++ Old =/= []],
     _ = [gen_server:cast(Server, reload) || lists:any(fun(Event) -> not is_record(Event, changed, 4) end, Events)],
-    _ = Keys =:= [] orelse gen_server:call(Server, {refresh, Keys}, infinity),
+    _ = Rows =:= [] orelse gen_server:call(Server, {changed, Rows}, infinity),
     timer:sleep(?COLLECT_MS),
     %% A transformation sends no events, but fetching the definition reveals it.
-    _ = mnemon_table:lookup(Tab),
+    _ = mnemon_table:renew(Tab),
     poll(Server, Session, Def).

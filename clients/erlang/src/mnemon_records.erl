@@ -45,7 +45,9 @@ stored(Mode, #{name := Tab, wire := Wire} = Def, Request) ->
         {dirty, _, {error, {too_large, _}}} when element(1, Request) =:= page, element(4, Request) > 1 ->
             stored(dirty, Def, setelement(4, Request, element(4, Request) div 2));
         _ ->
-            mnemon_table:from_wire(Def, mnemon_rpc:value(Tab, Reply))
+            Records = mnemon_table:from_wire(Def, mnemon_rpc:value(Tab, Reply)),
+            mnemon_mirror:catch_up(Def, Request, Records),
+            Records
     end.
 
 %% Reads all stored records in a transaction, by key ID. Its later reads of the table need no request.

@@ -4,7 +4,7 @@
 %% the nodes do not know about a table is in its annotation, a Base64-encoded map in the external term format.
 -module(mnemon_table).
 
--export([lookup/1, require/3, fetch/1, describe/1, defaults/1, forget/1, annotation/1, annotated/1]).
+-export([lookup/1, renew/1, require/3, fetch/1, describe/1, defaults/1, forget/1, annotation/1, annotated/1]).
 -export([names/0, wire_names/0, all/0, available/0]).
 -export([position/2, attribute/2, fits/2, to_wire/2, from_wire/2, key_id/2]).
 -export_type([definition/0]).
@@ -15,9 +15,17 @@
 -define(ANNOTATED, [record_name, user_properties, holders, has_members, is_dropping, names, cookie, local_content,
                     frag_properties, transformations, foreign_annotation, is_volatile]).
 
-%% The definition for an access to the table's records.
+%% The definition for an access to the table's records. The feed of a mirror renews it, so that local reads never wait.
 -spec lookup(atom()) -> definition().
 lookup(Tab) ->
+    case mnemon_mirror:is_current(Tab) andalso ets:lookup(mnemon_cache, {table, Tab}) of
+        [{_, _, Def}] when not is_map_key(is_absent, Def) -> Def;
+        _ -> renew(Tab)
+    end.
+
+%% Like lookup/1, but always fetches a definition that has expired.
+-spec renew(atom()) -> definition().
+renew(Tab) ->
     mnemon_app:check_running(),
     Now = erlang:monotonic_time(millisecond),
     case ets:lookup(mnemon_cache, {table, Tab}) of

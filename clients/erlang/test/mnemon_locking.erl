@@ -4,11 +4,13 @@
 -export([tests/2]).
 
 -spec tests([node()], [node()]) -> [{atom(), fun(() -> term())}].
-tests(Apps, _Members) ->
+tests(Apps, Members) ->
     [{atomic, ok} = Db:create_table(Tab, [{ram_copies, Apps}]) || Db <- [mnesia, mnemon], Tab <- [seat, door]],
-    Compared = [{limit_under_a_lock, fun limit/2}, {exclusion, fun exclusion/2}, {deadlock, fun deadlock/2}],
+    Compared = [{limit_under_a_lock, fun limit/2}, {exclusion, fun exclusion/2}, {deadlock, fun deadlock/2},
+                {burst_under_write_locks, fun burst/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Apps), Run(mnemon, Apps)) end} || {Name, Run} <- Compared] ++
         [{read_under_a_lost_lock, fun() -> lost_lock(Apps) end},
+         {locks_on_each_placement, fun() -> placements(Apps, Members) end},
          {reads_of_a_cursor, fun() -> [cursor(Type, Apps) || Type <- [set, ordered_set, bag]] end}].
 
 %% A cursor reads only the pages that it needs, and a change to one of them makes its transaction run again.
@@ -50,6 +52,37 @@ limit(Db, Apps) ->
     Requests = [erpc:send_request(App, Db, sync_transaction, [Take, [{App, N}]]) || App <- Apps, N <- [1, 2, 3]],
     lists:sort([erpc:receive_response(Request) || Request <- Requests]).
 
+%% Each transaction acts outside the database, so it must neither run twice nor overlap with another.
+burst(Db, Apps) ->
+    Reads = [fun() -> Db:wread({door, count}) end, fun() -> Db:match_object(door, {door, count, '_'}, write) end,
+             fun() -> Db:select(door, [{{door, '$1', '_'}, [{'=:=', '$1', count}], ['$_']}], write) end],
+    ok = Db:dirty_write({door, count, 0}),
+    Test = self(),
+    Count = fun(Read) -> [{door, count, N}] = Read(), Test ! {counted, N}, Db:write({door, count, N + 1}) end,
+    Requests = [erpc:send_request(App, Db, transaction, [Count, [Read]]) || App <- Apps, Read <- Reads, _ <- lists:seq(1, 10)],
+    Outcomes = [erpc:receive_response(Request) || Request <- Requests],
+    {Outcomes, lists:sort([receive {counted, N} -> N end || _ <- Requests]), receive {counted, _} -> more after 0 -> none end}.
+
+%% A write lock holds up a client that takes no locks, and its holder's own dirty write does not wait for it.
+placements([A, B, _], Members) ->
+    [begin
+         {atomic, ok} = mnemon:create_table(placed, Options),
+         Holder = hold(mnemon, A, fun() -> mnemon:wread({door, 1}), mnemon:dirty_write({placed, 2, Step()}) end),
+         Monitor = monitor(process, Holder),
+         Commit = {transaction_commit, [{placed, {write, {placed, 1, other}}}]},
+         Unaware = gen_server:send_request({mnemon, lists:last(Members)}, Commit),
+         timeout = gen_server:wait_response(Unaware, 100),
+         Reader = erpc:send_request(B, mnemon, transaction, [fun() -> mnemon:read(placed, 1) end]),
+         await_waiter(mnemon, B, []),
+         Holder ! {continue, fun() -> mnemon:write({placed, 1, holder}) end},
+         {atomic, ok} = receive {'DOWN', Monitor, _, _, Outcome} -> Outcome end,
+         {reply, {ok, _}} = gen_server:receive_response(Unaware, infinity),
+         {atomic, [_]} = erpc:receive_response(Reader),
+         [{placed, 1, other}] = mnemon:dirty_read(placed, 1),
+         {atomic, ok} = mnemon:delete_table(placed)
+     end || Options <- [[{copies, all}], [{ram_copies, [lists:nth(2, Members)]}], [{partitions, 4}, {copies, 1}]],
+            Step <- [fun() -> mnemon:wread({placed, 1}) end, fun() -> mnemon:write_lock_table(placed) end]].
+
 %% Each lock makes one transaction wait, lets another pass, and ends with its holder's process.
 exclusion(Db, [A, B, C] = Apps) ->
     Write = fun(Key) -> fun() -> Db:write({door, Key, new}) end end,
@@ -57,6 +90,7 @@ exclusion(Db, [A, B, C] = Apps) ->
     Cases = [{{table, door}, write, fun() -> Db:read(door, absent) end, fun() -> Db:read(seat, absent) end},
              {{table, door}, read, Write(1), fun() -> Db:read(door, absent) end},
              {{record, door, 1}, write, Write(1), Write(2)},
+             {{record, door, 1}, read, fun() -> Db:wread({door, 1}) end, fun() -> Db:wread({door, absent}) end},
              {{global, printer, Apps}, write, Global(printer), Global(scanner)}],
     [begin
          Holder = hold(Db, A, fun() -> Db:lock(Item, Kind) end),

@@ -18,6 +18,7 @@ mirror(Other, [First, Second, _]) ->
     [{m, before, 0}] = ets:tab2list(m),
     own_writes(),
     synchronous_writes(Other),
+    never_back_in_time(Other),
     ok = erpc:call(Other, mnemon, dirty_delete, [m, before]),
     mnemon_suite:eventually(fun() -> ets:tab2list(m) =:= [{m, count, 100}] end),
     %% No application node announces these changes.
@@ -39,6 +40,21 @@ synchronous_writes(Other) ->
         [{m, before, N}] = ets:lookup(m, before)
     end,
     [Write(Kind, N) || N <- lists:seq(1, 5), Kind <- [sync_dirty, sync_transaction]].
+
+%% The feed is held up, so only the reads from the cluster can bring the mirror forward.
+never_back_in_time(Other) ->
+    [{m, Server, _, _, _}] = ets:lookup(mnemon_mirror, m),
+    {links, Linked} = process_info(Server, links),
+    [Feed] = Linked -- [whereis(mnemon_mirrors)],
+    true = erlang:suspend_process(Feed),
+    [begin
+         ok = erpc:call(Other, mnemon, Verb, Args),
+         {atomic, Seen} = mnemon:transaction(Read),
+         Seen = mnemon:dirty_read(m, new)
+     end || {Verb, Args, Read} <- [{dirty_write, [{m, new, 1}], fun() -> mnemon:read(m, new) end},
+                                   {dirty_write, [{m, new, two}], fun() -> mnemon:match_object({m, '_', two}) end},
+                                   {dirty_delete, [m, new], fun() -> mnemon:read(m, new) end}]],
+    true = erlang:resume_process(Feed).
 
 %% Each writer sees at least its own increment.
 own_writes() ->

@@ -14,12 +14,23 @@ use crate::values::address;
 #[command(next_help_heading = "Erlang nodes")]
 pub(crate) struct ErlangFlags {
     /// Lets Erlang and Elixir nodes use the tables. This node appears to them as the hidden node NAME@HOST.
-    #[arg(long, env = "MNEMON_ERLANG", value_name = "NAME@HOST", requires = "cookie_file")]
+    #[arg(long, env = "MNEMON_ERLANG", value_name = "NAME@HOST", requires = "cookies")]
     erlang: Option<ErlangName>,
 
     /// A file with the cookie that the nodes share, accessible by its owner only, such as ~/.erlang.cookie.
-    #[arg(long, env = "MNEMON_COOKIE_FILE", value_name = "FILE", requires = "erlang")]
+    #[arg(long, env = "MNEMON_COOKIE_FILE", value_name = "FILE", requires = "erlang", group = "cookies")]
     cookie_file: Option<PathBuf>,
+
+    /// The cookie itself; prefer the environment variable to the flag.
+    #[arg(
+        long,
+        env = "MNEMON_COOKIE",
+        value_name = "COOKIE",
+        hide_env_values = true,
+        requires = "erlang",
+        group = "cookies"
+    )]
+    cookie: Option<String>,
 
     /// User whose table permissions apply to Erlang nodes; the user default has full access [default: no access].
     #[arg(long, env = "MNEMON_ERLANG_USER", value_name = "USER", requires = "erlang")]
@@ -42,6 +53,10 @@ pub(crate) struct ErlangFlags {
     /// Address of the local EPMD, where Erlang nodes look up the port.
     #[arg(long, env = "MNEMON_ERLANG_EPMD", value_name = "ADDR", default_value = "127.0.0.1:4369", value_parser = address)]
     erlang_epmd: SocketAddr,
+
+    /// Answers lookups at the address of EPMD itself, for a container or machine that has none.
+    #[arg(long, env = "MNEMON_ERLANG_OWN_EPMD", requires = "erlang")]
+    erlang_own_epmd: bool,
 }
 
 /// Reads the cookie from a file.
@@ -61,10 +76,14 @@ impl ErlangFlags {
     /// Applies these settings to the builder.
     ///
     /// # Errors
-    /// `Usage` for a cookie file that cannot be used.
+    /// `Usage` for a cookie that cannot be used.
     pub(crate) fn apply(&self, node: NodeBuilder) -> Result<NodeBuilder, CliError> {
-        let Some((name, path)) = self.erlang.as_ref().zip(self.cookie_file.as_ref()) else { return Ok(node) };
-        let cookie = cookie_of(path)?;
+        let Some(name) = &self.erlang else { return Ok(node) };
+        let cookie = match &self.cookie_file {
+            Some(path) => cookie_of(path)?,
+            None => Cookie::new(self.cookie.as_deref().unwrap_or_default())
+                .map_err(|cause| CliError::Usage(format!("--cookie: {cause}")))?,
+        };
         if !self.erlang_listen.ip().to_canonical().is_loopback() {
             tracing::warn!(
                 address = %self.erlang_listen,
@@ -74,6 +93,7 @@ impl ErlangFlags {
         let config = ErlangConfig {
             addr: self.erlang_listen,
             epmd: self.erlang_epmd,
+            own_epmd: self.erlang_own_epmd,
             connect: self.erlang_connect.clone(),
             ..ErlangConfig::new(name.clone(), cookie)
         };

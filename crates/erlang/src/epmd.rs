@@ -1,5 +1,5 @@
-//! A client for EPMD, the daemon that maps the Erlang nodes of a machine to their ports. Registers this node
-//! and looks up others.
+//! The protocol of EPMD, the daemon that maps the Erlang nodes of a machine to their ports. Registers this node, looks
+//! up others, and answers lookups.
 
 use std::io;
 
@@ -13,6 +13,8 @@ const ALIVE_LONG_ANSWER: u8 = 118;
 /// Asks for the port of a node.
 const PORT_REQUEST: u8 = 122;
 const PORT_ANSWER: u8 = 119;
+/// Asks for all nodes.
+const NAMES_REQUEST: u8 = 110;
 /// The node type of a hidden node, which other nodes do not advertise.
 const HIDDEN: u8 = 72;
 const TCP: u8 = 0;
@@ -28,15 +30,7 @@ pub(crate) async fn register<S>(stream: &mut S, name: &str, port: u16) -> io::Re
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut request = vec![ALIVE_REQUEST];
-    request.extend(port.to_be_bytes());
-    request.extend([HIDDEN, TCP]);
-    request.extend(VERSION.to_be_bytes());
-    request.extend(VERSION.to_be_bytes());
-    request.extend(u16::try_from(name.len()).map_err(io::Error::other)?.to_be_bytes());
-    request.extend(name.as_bytes());
-    // The `Extra` field is empty.
-    request.extend([0, 0]);
+    let request = [&[ALIVE_REQUEST][..], &describe(name, port)?].concat();
     let length = u16::try_from(request.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), &*request].concat()).await?;
     stream.flush().await?;
@@ -54,6 +48,45 @@ where
     } else {
         Err(io::Error::new(io::ErrorKind::AddrInUse, "the node name is already registered with EPMD"))
     }
+}
+
+/// A node's entry, as it is registered and as a lookup returns it.
+fn describe(name: &str, port: u16) -> io::Result<Vec<u8>> {
+    let (version, length) = (VERSION.to_be_bytes(), u16::try_from(name.len()).map_err(io::Error::other)?);
+    // The last field, `Extra`, is empty.
+    Ok([
+        &port.to_be_bytes(),
+        &[HIDDEN, TCP],
+        &version,
+        &version,
+        &length.to_be_bytes(),
+        name.as_bytes(),
+        &[0, 0],
+    ]
+    .concat())
+}
+
+/// Answers one request as an EPMD on `own_port` would that has only this node, and admits no other.
+///
+/// # Errors
+/// I/O errors.
+pub(crate) async fn answer<S>(stream: &mut S, own_port: u16, (name, port): (&str, u16)) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut request = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut request).await?;
+    let reply = match request.split_first() {
+        Some((&PORT_REQUEST, wanted)) if wanted == name.as_bytes() => {
+            [vec![PORT_ANSWER, 0], describe(name, port)?].concat()
+        }
+        Some((&PORT_REQUEST, _)) => vec![PORT_ANSWER, 1],
+        Some((&NAMES_REQUEST, _)) => {
+            [&u32::from(own_port).to_be_bytes(), format!("name {name} at port {port}\n").as_bytes()].concat()
+        }
+        _ => Vec::new(),
+    };
+    stream.write_all(&reply).await
 }
 
 /// Looks up the port of the node registered under `name`.

@@ -61,6 +61,7 @@ mod monitors;
 mod node_name;
 mod observation;
 mod outbox;
+mod own_epmd;
 mod page;
 mod peer;
 mod permits;

@@ -72,8 +72,8 @@ fn log_failure(Registration { epmd, name, .. }: &Registration, cause: &io::Error
     match cause.kind() {
         io::ErrorKind::ConnectionRefused => tracing::warn!(
             %epmd,
-            "EPMD is not responding, so Erlang nodes cannot find this node; run `epmd -daemon` or start \
-             any named Erlang node. Retrying every second"
+            "EPMD is not responding, so Erlang nodes cannot find this node; run `epmd -daemon`, or set \
+             erlang_own_epmd. Retrying every second"
         ),
         io::ErrorKind::AddrInUse => tracing::warn!(
             %epmd, %name,

@@ -230,7 +230,7 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
     let table = catalog.open(name).await?;
     // Unlike `info_anywhere`, this waits for the transactions that are being applied.
     let size = table.count_rows().await?;
-    let info = table.info_anywhere().await?;
+    let (info, bag_records) = (table.info_anywhere().await?, table.count_bag_records().await?);
     if table.is_remote() {
         catalog.admin().refresh_schema(name).await;
     }
@@ -263,6 +263,7 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
         ("partitions", Term::Int(schema.partitions().unwrap_or(0).into())),
         ("schema_version", Term::Int(schema.version().cast_signed())),
         ("size", Term::Int(size.cast_signed())),
+        ("bag_records", Term::from(bag_records.map(u64::cast_signed))),
         ("memory_bytes", number(info.memory_bytes)),
     ];
     Ok(Term::map(facts.map(|(name, fact)| (Term::atom(name), fact))))

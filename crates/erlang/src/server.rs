@@ -1,6 +1,6 @@
 //! The server: its configuration, listener and supervision tree.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use crate::error::ErlangError;
 use crate::functions::Functions;
 use crate::handshake::Identity;
 use crate::node_name::NodeName;
+use crate::own_epmd;
 use crate::peer::ConnectionLimits;
 use crate::registration::{self, Registration};
 use crate::rights::Rights;
@@ -41,6 +42,8 @@ pub struct ErlangConfig {
     pub addr: SocketAddr,
     /// The address of EPMD, which must run on this machine. Default 127.0.0.1:4369.
     pub epmd: SocketAddr,
+    /// Whether the node itself answers lookups at `epmd`, for a machine or container without EPMD. Default `false`.
+    pub own_epmd: bool,
     /// Nodes to connect to proactively, so that they notice when this node comes up. Default: none; nodes
     /// connect when they have a request.
     pub connect: Vec<NodeName>,
@@ -66,6 +69,7 @@ impl ErlangConfig {
             cookie,
             addr: ([127, 0, 0, 1], 0).into(),
             epmd: ([127, 0, 0, 1], 4_369).into(),
+            own_epmd: false,
             connect: Vec::new(),
             functions: Functions::default(),
             max_nodes: 1_024,
@@ -84,6 +88,7 @@ pub struct ErlangServer {
     addr: SocketAddr,
     max_nodes: usize,
     registration: Registration,
+    own_epmd: Option<Arc<TcpListener>>,
     dialling: Vec<Dialer>,
     acceptor: Arc<Acceptor>,
     service: Arc<Service>,
@@ -99,10 +104,8 @@ impl ErlangServer {
         catalog: Arc<Catalog>,
         rights: Arc<dyn Rights>,
     ) -> Result<Self, ErlangError> {
-        let refused = |cause| ErlangError::Bind { address: config.addr, cause };
-        let listener = std::net::TcpListener::bind(config.addr).map_err(refused)?;
-        listener.set_nonblocking(true).map_err(refused)?;
-        let addr = listener.local_addr().map_err(refused)?;
+        let (listener, addr) = listen(config.addr)?;
+        let own_epmd = if config.own_epmd { Some(Arc::new(listen(config.epmd)?.0)) } else { None };
         let registration =
             Registration { epmd: config.epmd, name: config.name.short().into(), port: addr.port() };
         let tables = Tables::new(catalog, rights, config.max_answer_bytes);
@@ -120,7 +123,7 @@ impl ErlangServer {
         let dial = |node| Dialer { node, epmd_port: config.epmd.port(), connections: connections.clone() };
         let dialling = config.connect.into_iter().map(dial).collect();
         let acceptor = Arc::new(Acceptor { listener, connections, admitted: AtomicU64::new(0) });
-        Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor, service })
+        Ok(Self { addr, max_nodes: config.max_nodes, registration, own_epmd, dialling, acceptor, service })
     }
 
     /// The listen address.
@@ -145,15 +148,28 @@ impl ErlangServer {
 
     fn tree(&self) -> SupervisorSpec {
         let peers = DynamicSpec::new().max_children(self.max_nodes).name(PEERS);
+        let epmd = match &self.own_epmd {
+            Some(listener) => own_epmd::child(listener.clone(), self.registration.clone()),
+            None => registration::child(self.registration.clone()),
+        };
         let tree = SupervisorSpec::new(Strategy::OneForOne)
             .name("erlang")
             .intensity(RESTARTS, RESTARTS_WITHIN)
             .child(ChildSpec::dynamic("peers", peers))
             .child(acceptor::child(self.acceptor.clone()))
-            .child(registration::child(self.registration.clone()))
+            .child(epmd)
             .child(sweeper::child(self.service.clone()));
         self.dialling.iter().cloned().map(dialling::child).fold(tree, SupervisorSpec::child)
     }
+}
+
+/// Returns the listener with its actual address.
+fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), ErlangError> {
+    let bind = |listener: TcpListener| {
+        let bound = listener.set_nonblocking(true).and_then(|()| listener.local_addr())?;
+        Ok((listener, bound))
+    };
+    TcpListener::bind(address).and_then(bind).map_err(|cause| ErlangError::Bind { address, cause })
 }
 
 impl std::fmt::Debug for ErlangServer {

@@ -358,6 +358,13 @@ impl TableReplica {
         self.sums().rows
     }
 
+    /// The number of records in a bag, unless it is disk-only. O(shards).
+    #[must_use]
+    pub fn bag_records(&self) -> Option<usize> {
+        let shards = Vec::from_iter(self.shards.iter().map(|shard| shard.read()));
+        (!self.is_disc_only()).then(|| shards.iter().map(|shard| shard.bag_records()).sum())
+    }
+
     /// Like [`len`](Self::len), but never counts a part of a commit, because it locks all shards together. O(shards).
     #[must_use]
     pub fn exact_len(&self) -> usize {

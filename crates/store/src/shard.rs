@@ -3,7 +3,7 @@
 use mnemon_disc::DiscError;
 
 use crate::change_tracker::Trackers;
-use crate::collection::Collection;
+use crate::collection::{Bag, Collection};
 use crate::disc_only::DiscOnlyRows;
 use crate::eviction::{Lengths, Policy, Probe, Queue, Search, Verdict};
 use crate::expiry::ExpiryQueue;
@@ -27,6 +27,12 @@ pub(crate) struct Shard {
     pub(crate) trackers: Trackers,
     /// Bytes of the rows, as [`Row::memory`] counts them.
     bytes: usize,
+    /// The records in the rows of a bag. Meaningless for disk-only rows.
+    bag_records: usize,
+}
+
+fn bag_records(row: &Row) -> usize {
+    row.as_bag().map_or(0, Bag::len)
 }
 
 /// Rows that were cleared, to be freed without a lock held.
@@ -55,7 +61,16 @@ impl ClearedShard {
 impl Shard {
     pub(crate) fn new(rows: Rows, policy: Option<Policy>) -> Self {
         let (expiry, leases, trackers) = Default::default();
-        Self { rows: Versioned::new(rows), expiry, policy, pending_victims: 0, leases, trackers, bytes: 0 }
+        Self {
+            rows: Versioned::new(rows),
+            expiry,
+            policy,
+            pending_victims: 0,
+            leases,
+            trackers,
+            bytes: 0,
+            bag_records: 0,
+        }
     }
 
     /// Creates the single shard of a disk-only table from its rows, expiry queue and size.
@@ -63,7 +78,7 @@ impl Shard {
         let rows = Versioned::new(Rows::DiscOnly(Box::new(rows)));
         let expiry = ExpiryQueue::DiscOnly(Box::new(expiry));
         let (leases, trackers) = Default::default();
-        Self { rows, expiry, policy: None, pending_victims: 0, leases, trackers, bytes }
+        Self { rows, expiry, policy: None, pending_victims: 0, leases, trackers, bytes, bag_records: 0 }
     }
 
     /// Returns the row map and the expiry map of a disk-only shard.
@@ -102,6 +117,10 @@ impl Shard {
         self.bytes
     }
 
+    pub(crate) fn bag_records(&self) -> usize {
+        self.bag_records
+    }
+
     /// Rows with a time to live or with expiring fields.
     pub(crate) fn expiring(&self) -> usize {
         self.expiry.len()
@@ -136,10 +155,12 @@ impl Shard {
         keeping: Option<VersionRetention>,
     ) -> Option<Row> {
         self.bytes += row.memory();
+        self.bag_records += bag_records(&row);
         let new = (row.can_expire() || self.policy.is_some()).then(|| row.clone());
         let old = self.rows.insert(at, row, keeping);
         if let Some(old) = &old {
             self.bytes = self.bytes.saturating_sub(old.memory());
+            self.bag_records = self.bag_records.saturating_sub(bag_records(old));
             self.expiry.remove(old);
         }
         if let Some(new) = &new {
@@ -172,7 +193,7 @@ impl Shard {
     {
         let row = self.rows.rows.get_mut(at).filter(|row| row.version() > seen_up_to);
         let Some(row) = row else { return Err(change) };
-        let before = row.memory();
+        let (before, records_before) = (row.memory(), bag_records(row));
         let result = row.change_collection(version, is_wanted, change)?;
         // The row was not shared, so it was not queued, but it may have gained its first expiring field.
         if row.has_field_expiry() {
@@ -182,6 +203,7 @@ impl Shard {
             row.record_read();
         }
         self.bytes = (self.bytes + row.memory()).saturating_sub(before);
+        self.bag_records = (self.bag_records + bag_records(row)).saturating_sub(records_before);
         Ok(result)
     }
 
@@ -193,6 +215,7 @@ impl Shard {
     ) -> Option<Row> {
         let old = self.rows.remove(at, keeping, version)?;
         self.bytes = self.bytes.saturating_sub(old.memory());
+        self.bag_records = self.bag_records.saturating_sub(bag_records(&old));
         self.expiry.remove(&old);
         self.pending_victims = self.pending_victims.saturating_sub(1);
         self.prune_policy();
@@ -222,6 +245,7 @@ impl Shard {
         let stand_in = Row::bytes(row.version(), expires_at, at.key, &[]);
         stand_in.set_heat(row.heat());
         self.expiry.remove(&row);
+        self.bag_records = self.bag_records.saturating_sub(bag_records(&row));
         self.bytes = (self.bytes + stand_in.memory()).saturating_sub(row.memory());
         self.rows.rows.insert(at, stand_in);
         Some(row)
@@ -235,6 +259,7 @@ impl Shard {
 
     pub(crate) fn clear(&mut self, keeping: Option<VersionRetention>, version: u64) -> ClearedShard {
         self.begin_replacement();
+        self.bag_records = 0;
         let mut bytes = std::mem::take(&mut self.bytes);
         if let Rows::DiscOnly(rows) = &self.rows.rows {
             // A snapshot of disk-only rows holds only the unflushed part in memory.

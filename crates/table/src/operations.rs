@@ -44,6 +44,21 @@ impl TableVersion {
         self.ask(Request::Size).await?.size()
     }
 
+    /// Counts the records of a bag. Returns `None` for other tables, and if that would need a scan.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoQuorum`.
+    pub async fn count_bag_records(&self) -> Result<Option<u64>, TableError> {
+        if self.kind() != mnemon_store::Kind::Bag || !self.router.has_level(crate::FormatLevel::SAFE_DEFAULTS)
+        {
+            return Ok(None);
+        }
+        match self.ask(Request::BagRecords).await {
+            Err(TableError::Unsupported { .. }) => Ok(None),
+            reply => reply?.size().map(Some),
+        }
+    }
+
     /// Counts the rows (keys, in a bag) that a local or strong table has at one instant.
     ///
     /// # Errors

@@ -146,8 +146,10 @@ fn kubernetes_knows_every_field_of_the_manifests() {
         return;
     }
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/kubernetes");
-    let files = std::fs::read_dir(directory).expect("there is such a directory");
-    let files: Vec<String> = files.flatten().map(|file| file.path().display().to_string()).collect();
+    let files =
+        std::fs::read_dir(&directory).expect("there is such a directory").flatten().map(|file| file.path());
+    let files = files.filter(|file| file.is_file()).chain([directory.join("erlang/network-policy.yaml")]);
+    let files: Vec<String> = files.map(|file| file.display().to_string()).collect();
     let words: Vec<&str> = ["--strict"].into_iter().chain(files.iter().map(String::as_str)).collect();
     let checked = python(&words).expect("it has just run");
     let printed = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();

@@ -1,11 +1,13 @@
 //! Runs the session of `docs/reference/erlang.md` in a real Elixir node against three nodes, one of which is killed partway.
 
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use crate::beam::{Elixir, Epmd, has_program};
+use crate::beam::{Elixir, Epmd, NO_BUSY_WAIT, has_program};
 use crate::cluster::Cluster;
 use crate::data::place;
-use crate::process::{binary, finished};
+use crate::process::{Running, binary, finished, serving};
 
 /// An expression and its expected output.
 type Typed = (String, String);
@@ -110,4 +112,29 @@ fn a_cookie_file_that_others_may_read_is_refused() {
     let text = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(2), "{text}");
     assert!(text.contains("accessible by its owner only") && text.contains("chmod 600"), "{text}");
+}
+
+#[test]
+fn a_node_with_its_own_epmd_and_a_cookie_from_the_environment_needs_nothing_else() {
+    if !has_program("erl") {
+        return;
+    }
+    let epmd =
+        TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port is free");
+    let mut command = serving(binary(), &place("own-epmd"));
+    command.envs([
+        ("MNEMON_ERLANG", "n1@127.0.0.1"),
+        ("MNEMON_COOKIE", "secret"),
+        ("MNEMON_ERLANG_OWN_EPMD", "true"),
+    ]);
+    let _node = Running::start(command.env("MNEMON_ERLANG_EPMD", epmd.to_string()));
+    let probe = r#"{ok, [{"n1", _}]} = erl_epmd:names("127.0.0.1"),
+        [pong, pang] = [net_adm:ping(Node) || Node <- ['n1@127.0.0.1', 'n2@127.0.0.1']], halt()."#;
+    let mut erl = Command::new("erl");
+    erl.env("ERL_EPMD_PORT", epmd.port().to_string())
+        .env("ERL_CRASH_DUMP_SECONDS", "0")
+        .env("ERL_FLAGS", NO_BUSY_WAIT);
+    erl.args(["-noshell", "-start_epmd", "false", "-dist_listen", "false", "-name", "app@127.0.0.1"]);
+    let probed = finished(erl.args(["-setcookie", "secret", "-eval", probe]));
+    assert!(probed.status.success(), "{probed:?}");
 }

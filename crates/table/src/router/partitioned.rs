@@ -40,7 +40,7 @@ impl TableVersion {
         let all = || (0..of.names().len()).collect();
         let (partitions, merge): (Vec<usize>, _) = match &**request {
             Request::Schema => (Vec::new(), Merge::Sum),
-            Request::Size => (all(), Merge::Sum),
+            Request::Size | Request::BagRecords => (all(), Merge::Sum),
             Request::Info => (all(), Merge::Info),
             Request::Clear => (all(), Merge::Writes),
             Request::Write(write) => (vec![of.of_key_bytes(&self.key_of(write))], Merge::First),

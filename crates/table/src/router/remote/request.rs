@@ -109,6 +109,8 @@ pub(crate) enum Request {
     OpenSearch(Query),
     /// Like `Subscribe`, for events without values.
     SubscribeKeys,
+    /// Needs format level 19.
+    BagRecords,
 }
 
 /// A read of records or keys.
@@ -189,6 +191,7 @@ impl Request {
             Self::Transaction(step) => step.is_repeatable(),
             Self::Schema
             | Self::Size
+            | Self::BagRecords
             | Self::Info
             | Self::Read(_)
             | Self::ReadIn(..)
@@ -223,6 +226,7 @@ impl Request {
         matches!(
             self,
             Self::Size
+                | Self::BagRecords
                 | Self::Info
                 | Self::Read(_)
                 | Self::ReadIn(..)
@@ -240,6 +244,7 @@ impl Request {
         !matches!(
             self,
             Self::Size
+                | Self::BagRecords
                 | Self::Info
                 | Self::Fence(..)
                 | Self::Definition

@@ -112,6 +112,14 @@ impl LocalTable {
                 let size = if is_partition { self.exact_size() } else { self.settled_size().await };
                 Ok(Reply::of_count(size? as u64))
             }
+            Request::BagRecords => {
+                self.row_barrier(None).await?;
+                self.await_writers_briefly().await;
+                let cause = "the records of a disk-only bag are not counted";
+                let records =
+                    self.copy().bag_records().ok_or(TableError::Unsupported { table: self.name(), cause })?;
+                Ok(Reply::of_count(records as u64))
+            }
             Request::Info => {
                 self.read_barrier().await?;
                 self.await_writers_briefly().await;
