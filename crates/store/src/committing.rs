@@ -126,9 +126,7 @@ impl Store {
         let mut held = LockSet { copies: &locations.copies, shards, indexes };
         held.check_open(commit, &locations)?;
         held.pin(&loaded_keys)?;
-        for (check, location) in commit.checks.iter().zip(&locations.checks) {
-            held.validate(check, *location, commit.time_ms)?;
-        }
+        held.check_reads(commit, &locations)?;
         locations.copies.first().map_or(Ok(()), |any| self.check_local_locks(commit, any))?;
         held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
@@ -414,6 +412,11 @@ impl LockSet<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    fn check_reads(&self, commit: &Commit<'_>, locations: &RowLocations<'_>) -> Result<(), StoreError> {
+        let mut checks = commit.checks.iter().zip(&locations.checks);
+        checks.try_for_each(|(check, location)| self.validate(check, *location, commit.time_ms))
     }
 
     fn validate(&self, check: &Check<'_>, location: RowLocation, now_ms: u64) -> Result<(), StoreError> {

@@ -49,8 +49,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn count_bag_records(&self) -> Result<Option<u64>, TableError> {
-        if self.kind() != mnemon_store::Kind::Bag || !self.router.has_level(crate::FormatLevel::SAFE_DEFAULTS)
-        {
+        if self.kind() != Kind::Bag || !self.router.has_level(crate::FormatLevel::SAFE_DEFAULTS) {
             return Ok(None);
         }
         match self.ask(Request::BagRecords).await {

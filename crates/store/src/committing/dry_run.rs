@@ -23,9 +23,7 @@ impl Store {
         let mut held = LockSet { copies: &locations.copies, shards, indexes };
         held.check_open(commit, &locations)?;
         held.pin(&loaded_keys)?;
-        for (check, location) in commit.checks.iter().zip(&locations.checks) {
-            held.validate(check, *location, commit.time_ms)?;
-        }
+        held.check_reads(commit, &locations)?;
         held.check_unique(commit, &locations.ops)?;
         held.release(&loaded_keys);
         Ok(())

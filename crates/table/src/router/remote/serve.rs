@@ -101,6 +101,13 @@ impl Table {
 }
 
 impl LocalTable {
+    async fn bag_records(&self) -> Result<u64, TableError> {
+        self.row_barrier(None).await?;
+        self.await_writers_briefly().await;
+        let cause = "the records of a disk-only bag are not counted";
+        Ok(self.copy().bag_records().ok_or(TableError::Unsupported { table: self.name(), cause })? as u64)
+    }
+
     /// `epoch` is the schema epoch in which the request's schema version was checked.
     async fn execute(&self, request: &Request, epoch: u64) -> Result<Reply, TableError> {
         match request {
@@ -112,14 +119,7 @@ impl LocalTable {
                 let size = if is_partition { self.exact_size() } else { self.settled_size().await };
                 Ok(Reply::of_count(size? as u64))
             }
-            Request::BagRecords => {
-                self.row_barrier(None).await?;
-                self.await_writers_briefly().await;
-                let cause = "the records of a disk-only bag are not counted";
-                let records =
-                    self.copy().bag_records().ok_or(TableError::Unsupported { table: self.name(), cause })?;
-                Ok(Reply::of_count(records as u64))
-            }
+            Request::BagRecords => self.bag_records().await.map(Reply::of_count),
             Request::Info => {
                 self.read_barrier().await?;
                 self.await_writers_briefly().await;
