@@ -150,7 +150,8 @@ after_commit({error, {Reason, _}} = Error, _Writes) ->
     _ = Reason =:= conflict andalso record_conflict(),
     Error;
 after_commit(Reply, Writes) ->
-    _ = Writes =/= [] andalso mnemon_locks:forget(),
+    %% A node that has failed during the commit may not have released all locks.
+    _ = Writes =/= [] andalso Reply =/= {ok, settled} andalso mnemon_locks:forget(),
     Reply.
 
 send(#attempt{open = none, steps = Steps} = Attempt, Read) ->

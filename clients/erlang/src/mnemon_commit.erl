@@ -66,7 +66,7 @@ judge({error, {outcome_unknown, _}} = Unknown, {_, Number, _, [_ | _]} = Id, Sen
     Raise = {{last_withdrawn, '$1'}, [{'<', '$1', Number}], [{{last_withdrawn, Number}}]},
     _ = try ets:select_replace(mnemon_cache, [Raise]) catch error:badarg -> stopped end,
     case settle(Id, SentAt, mnemon_rpc:configured()) of
-        applied -> {ok, []};
+        applied -> {ok, settled};
         not_applied -> {again, {error, {no_quorum, <<"the nodes kept failing during the commit">>}}};
         unknown -> Unknown
     end;

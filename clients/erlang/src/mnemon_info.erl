@@ -30,7 +30,7 @@ fixed(#{has_members := HasMembers} = Def) ->
         [{Item, item(Def, Item)} || Item <- ?FIXED ++ [Item || not HasMembers, Item <- Copies]].
 
 stored(Tab, Item) ->
-    IsCached = is_atom(Tab) andalso Item =/= all andalso mnemon_mirror:is_current(Tab),
+    IsCached = is_atom(Tab) andalso not lists:member(Item, [all, size, memory]) andalso mnemon_mirror:is_current(Tab),
     try case IsCached of true -> mnemon_table:lookup(Tab); false -> mnemon_table:fetch(Tab) end of
         Def -> item(Def, Item)
     catch

@@ -35,9 +35,9 @@ init({#{name := Tab} = Def, Version}) ->
     {ok, #state{definition = Def, rows = mnemon_mirror_rows:new(Def), feed = start_feed(Def, 0)}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> result().
-handle_call({refresh, _Keys}, From, #state{status = unsubscribed} = State) -> gen_server:reply(From, ok), proceed(State);
-handle_call({changed, Rows}, From, #state{rows = #{records := Records}} = State) ->
-    case [Key || {Key, Row} <- Rows, ets:lookup(Records, Key) =/= Row] of
+handle_call({changed, Rows}, From, #state{rows = #{records := Records}, status = Status} = State) ->
+    %% A load deletes the keys that it has not read.
+    case [Key || {Key, Row} <- Rows, Status =/= current orelse ets:lookup(Records, Key) =/= Row] of
         [] -> gen_server:reply(From, ok), proceed(State);
         Keys -> handle_call({refresh, Keys}, From, State)
     end;

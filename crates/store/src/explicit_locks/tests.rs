@@ -30,10 +30,10 @@ fn release(locks: &ExplicitLocks, age: u8) {
     locks.apply(&LockStep::Release(owner(age)), 0).unwrap();
 }
 
-fn deletion(holder: Option<Holder>) -> Commit<'static> {
+fn clearing(holder: Option<Holder>) -> Commit<'static> {
     Commit {
         checks: vec![Check::Locks { table: TABLE, holder: holder.map(Box::new) }],
-        ops: vec![TableOp { table: TABLE, op: Op::Delete { key: vec![1].into() } }],
+        ops: vec![TableOp { table: TABLE, op: Op::Clear }],
         ..Commit::default()
     }
 }
@@ -89,13 +89,13 @@ fn a_release_wakes_only_the_oldest_waiter() {
 #[test]
 fn a_lock_excludes_the_commits_of_other_transactions_until_its_holder_commits() {
     let (locks, claim) = (ExplicitLocks::default(), on(Some(1), false));
-    let own = deletion(Some(Holder { owner: owner(1), claims: vec![claim.clone()], releases: true }));
+    let own = clearing(Some(Holder { owner: owner(1), claims: vec![claim.clone()], releases: true }));
     ask(&locks, 1, &claim, false);
-    assert_eq!(locks.check(&deletion(None)), Err(StoreError::Locked(TABLE)));
-    assert_eq!(locks.check(&Commit { checks: Vec::new(), ..deletion(None) }), Ok(()));
+    assert_eq!(locks.check(&clearing(None)), Err(StoreError::Locked(TABLE)));
+    assert_eq!(locks.check(&Commit { checks: Vec::new(), ..clearing(None) }), Ok(()));
     assert_eq!(locks.check(&own), Ok(()));
     locks.release_after(&own);
-    assert_eq!([locks.check(&deletion(None)), locks.check(&own)], [Ok(()), Err(StoreError::Locked(TABLE))]);
+    assert_eq!([locks.check(&clearing(None)), locks.check(&own)], [Ok(()), Err(StoreError::Locked(TABLE))]);
     assert_eq!(locks.save(), LockQueues::default());
 }
 
