@@ -80,7 +80,7 @@ placements([A, B, _], Members) ->
          {atomic, [_]} = erpc:receive_response(Reader),
          [{placed, 1, other}] = mnemon:dirty_read(placed, 1),
          {atomic, ok} = mnemon:delete_table(placed)
-     end || Options <- [[{copies, all}], [{ram_copies, [lists:nth(2, Members)]}], [{partitions, 4}, {copies, 1}]],
+     end || Options <- [[{copies, all}], [{ram_copies, [lists:nth(2, Members)]}], [{frag_properties, [{n_fragments, 4}]}]],
             Step <- [fun() -> mnemon:wread({placed, 1}) end, fun() -> mnemon:write_lock_table(placed) end]].
 
 %% Each lock makes one transaction wait, lets another pass, and ends with its holder's process.

@@ -61,6 +61,8 @@ pub enum Workload {
     Pipelines,
     /// Gives the tables a unique index, and makes rows compete for a few of its values.
     Tickets,
+    /// Like `Bank`, but some transfers read their accounts under explicit locks.
+    Locks,
     /// Calls durable servers. It excludes all other workloads, and has its own [scenarios](crate::Scenario::for_servers).
     Servers,
 }
@@ -75,7 +77,7 @@ impl Workload {
             }
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
             Self::ClosureTransactions | Self::Tickets => table.database().is_none() && !table.is_eventual(),
-            Self::SpreadLists | Self::Bank | Self::Pipelines => !table.is_eventual(),
+            Self::SpreadLists | Self::Bank | Self::Locks | Self::Pipelines => !table.is_eventual(),
             Self::Subscriptions | Self::Servers => false,
         }
     }
@@ -154,7 +156,7 @@ impl TableClient {
 
     /// Checks that a node which must know the table has not returned a permanent error for a valid call.
     fn check_refusal(&self, workload: Workload, failure: &Failure) {
-        let spans_groups = matches!(workload, Workload::Bank | Workload::SpreadLists)
+        let spans_groups = matches!(workload, Workload::Bank | Workload::Locks | Workload::SpreadLists)
             && self.cluster.tables.iter().all(|table| table.drops.get() == 0);
         let what = match failure.code.as_str() {
             "NOTABLE" => "denied that the table exists",
@@ -188,7 +190,7 @@ impl TableClient {
             Workload::Scripts => self.random_transaction(true).await,
             Workload::SpreadLists => self.spread_transaction().await,
             Workload::Tickets => self.take_tickets().await,
-            Workload::Bank => self.use_bank(is_write).await,
+            Workload::Bank | Workload::Locks => self.use_bank(is_write, workload == Workload::Locks).await,
             Workload::Pipelines => self.send_pipeline().await,
             Workload::BlockingPops if is_write => self.push().await,
             Workload::BlockingPops => self.pop().await,

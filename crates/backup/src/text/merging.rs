@@ -67,6 +67,7 @@ impl Merge<'_> {
             (stored.is_some(), ttl_ms)
         } else {
             let merge = move |tx: mnemon_table::Transaction| async move {
+                tx.ignore_locks();
                 let stored = tx.read(table, key).await?;
                 let (record, ttl_ms) = this.merged(stored.as_ref()).await?;
                 tx.write_with_ttl(table, record.as_ref(), ttl_ms).await?;

@@ -284,6 +284,7 @@ fn write_in_transaction<'w>(
 ) -> BoxFuture<'w, Result<bool, Error>> {
     Box::pin(async move {
         let replace = |transaction: mnemon_table::Transaction| async move {
+            transaction.ignore_locks();
             let stored = transaction.read(table, &encoded.key()?).await?;
             if when == When::Absent && stored.is_some() {
                 return Ok(false);

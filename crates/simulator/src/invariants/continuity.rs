@@ -35,7 +35,7 @@ pub(crate) fn check(
     let has_restarts = kinds().any(|kind| kind == "rolling-restart");
     let must_serve =
         |table: &Table| table.is_served_by(node) && (!has_restarts || survives_restarts(cluster, table));
-    let is_covered = if matches!(workload, Workload::Bank | Workload::Pipelines) {
+    let is_covered = if matches!(workload, Workload::Bank | Workload::Locks | Workload::Pipelines) {
         cluster.tables.iter().all(must_serve)
     } else {
         must_serve(table)
@@ -44,7 +44,10 @@ pub(crate) fn check(
     let is_expected = matches!(failure.code.as_str(), "EXECABORT" | "CONFLICT" | NOT_CONNECTED);
     // A table that a program creates at its start has no index for tickets.
     let lacks_index = failure.code == "NOINDEX" && scenario.settings.create_at_start;
-    if is_graceful && is_covered && !is_expected && !lacks_index {
+    // The holder of an explicit lock stops with its node, unlike an Erlang client, and others then wait for its lease.
+    let may_wait_for_lease = scenario.workloads.contains(&Workload::Locks)
+        && (has_restarts || kinds().any(|kind| kind == "leave"));
+    if is_graceful && is_covered && !is_expected && !lacks_index && !may_wait_for_lease {
         let message = format!(
             "{workload:?} via {}, begun at {began_ms} ms, has failed: {failure}",
             machine::name(node)

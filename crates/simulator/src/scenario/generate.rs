@@ -76,8 +76,9 @@ impl Scenario {
 
     /// Moves most timed faults into a two-phase commit, whose phases last only a few ticks.
     fn aim_at_commits(mut self, random: &mut Random) -> Self {
-        let has_commits =
-            [Workload::Bank, Workload::SpreadLists].iter().any(|one| self.workloads.contains(one));
+        let has_commits = [Workload::Bank, Workload::Locks, Workload::SpreadLists]
+            .iter()
+            .any(|one| self.workloads.contains(one));
         for planned in self.faults.iter_mut().filter(|_| has_commits) {
             if let Trigger::At(at_ms @ 1..) = planned.trigger
                 && random.chance(80)

@@ -1,6 +1,7 @@
 //! The bank workload: transfers between the accounts of two tables, whose balances add up to zero.
 
 mod listings;
+mod locked;
 
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use mnemon_table::{Object, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Term, TermRef};
 use parking_lot::Mutex;
 
-use super::TableClient;
 use super::rows::balance_in;
+use super::{TableClient, Workload};
 use crate::client::Failure;
 use crate::history::Outcome;
 use crate::invariants::balances::{Audit, Transfer};
@@ -73,13 +74,13 @@ type Postings = Vec<(usize, i64)>;
 
 impl TableClient {
     /// Makes a transfer or an audit in a bank of this table.
-    pub(super) async fn use_bank(&mut self, is_transfer: bool) -> Result<(), Failure> {
+    pub(super) async fn use_bank(&mut self, is_transfer: bool, may_lock: bool) -> Result<(), Failure> {
         let is_alone = self.random.chance(20);
         let round = if self.random.chance(40) { 1 + timeline::now().ms / ROUND_MS } else { 0 };
         let Some(bank) = self.bank(is_alone, round as usize) else { return Ok(()) };
         let result = match self.listing(bank).filter(|_| !is_transfer) {
             Some(listing) => self.audit_listing(bank, listing).await,
-            None => self.bank_transaction(bank, is_transfer).await,
+            None => self.bank_transaction(bank, is_transfer, may_lock).await,
         };
         result.map_err(Failure::on_several_tables)
     }
@@ -101,7 +102,12 @@ impl TableClient {
         bank.tables.map(|(index, _)| &self.cluster.tables[index])
     }
 
-    async fn bank_transaction(&mut self, bank: Bank, is_transfer: bool) -> Result<(), Failure> {
+    async fn bank_transaction(
+        &mut self,
+        bank: Bank,
+        is_transfer: bool,
+        may_lock: bool,
+    ) -> Result<(), Failure> {
         let has_records = self.tables_of(bank).iter().all(|table| table.database().is_none());
         let amount = self.cluster.history.new_value().cast_signed();
         let mut transfer =
@@ -109,7 +115,9 @@ impl TableClient {
         transfer.retain(|_| is_transfer);
         let (start, mut amounts) = (timeline::now(), Balances::default());
         transfer.iter().for_each(|(account, amount)| amounts[*account] += amount);
-        let result = if has_records && self.random.chance(60) {
+        let result = if has_records && is_transfer && may_lock && self.random.chance(50) {
+            self.locked_transfer(bank, transfer).await
+        } else if has_records && self.random.chance(60) {
             self.bank_closure(bank, transfer).await
         } else {
             self.bank_commands(bank, transfer).await
@@ -124,9 +132,9 @@ impl TableClient {
 
     /// Audits this table's lasting banks, after the transfers have stopped.
     pub(super) async fn audit_bank(&mut self) {
-        if self.cluster.scenario.workloads.contains(&super::Workload::Bank) {
+        if self.cluster.scenario.workloads.iter().any(|one| matches!(one, Workload::Bank | Workload::Locks)) {
             for bank in [false, true].map(|is_alone| self.bank(is_alone, 0)).into_iter().flatten() {
-                drop(self.bank_transaction(bank, false).await);
+                drop(self.bank_transaction(bank, false, false).await);
             }
         }
     }

@@ -78,6 +78,12 @@ fn a_join_sees_whole_transfers() {
 
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
+fn explicit_locks_exclude_the_transfers_of_all_interfaces() {
+    assert_reaches("transfer under locks", Workload::Locks, &["t1", "t2"], NodeOperation::Backup);
+}
+
+#[test]
+#[ignore = "slow: `just slow` and CI run it"]
 fn an_export_has_whole_transfers() {
     assert_reaches("audit by Export", Workload::Bank, &["db1", "t2"], NodeOperation::Backup);
     // With more partitions than a scan opens at once, only a cut gives one state.

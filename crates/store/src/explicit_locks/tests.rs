@@ -1,3 +1,5 @@
+//! The rule that grants locks, their leases, and their effect on commits.
+
 use std::pin::pin;
 use std::task::{Context, Waker};
 

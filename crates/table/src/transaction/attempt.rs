@@ -123,6 +123,14 @@ impl<'a> Attempt<'a> {
         UsedRows { here: rows.map(|(table, key)| (table, key.map(Box::from))).collect(), fetched: Vec::new() }
     }
 
+    /// Like `used_rows`. An explicit lock also excludes the operations that only read.
+    fn rows_of(&self, commit: &Commit<'_>) -> UsedRows {
+        let mut used = self.used_rows(&commit.ops);
+        let reads = commit.ops.iter().filter(|op| op.op.is_read() && commit.lock_check().is_some());
+        used.here.extend(reads.map(|op| (op.table, op.op.key().map(Box::from))));
+        used
+    }
+
     /// The conditions on this node's replicas that must still hold when the writes are applied.
     pub(super) fn checks(&self) -> Vec<Check<'_>> {
         let ReplicaReads { schemas, swapped, scans, listings, .. } = &self.replica;

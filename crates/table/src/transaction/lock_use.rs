@@ -116,7 +116,12 @@ impl LockUse {
             *self = Self::Own(OwnLocks::new(catalog));
         }
         let Self::Own(own) = self else { return false };
-        let wanted = Vec::from_iter(rows.into_iter().map(|row| ExplicitLock { parts: vec![row] }));
+        // A lock on a whole table stands for a scan or for a clear.
+        let cleared = Vec::from_iter(
+            rows.iter().filter(|row| !row.has_key()).map(|row| RowLock::exclusive(row.to.clone())),
+        );
+        let wanted =
+            Vec::from_iter(rows.into_iter().chain(cleared).map(|row| ExplicitLock { parts: vec![row] }));
         matches!(with_timeout(limit, own.acquire_one(catalog, wanted)).await, Some(Ok(true)))
     }
 }

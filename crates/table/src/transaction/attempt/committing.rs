@@ -55,7 +55,7 @@ impl Attempt<'_> {
         }
         commit.checks = this.checks();
         commit.checks.extend(further);
-        let reject = |turn: Turn, stop, commit: &Commit<'_>| turn.reject(stop, this.used_rows(&commit.ops));
+        let reject = |turn: Turn, stop, commit: &Commit<'_>| turn.reject(stop, this.rows_of(commit));
         if let Some(table) = this.replica.locked_table_among(&commit.ops) {
             let stop = explain(&turn, StoreError::WriteLocked(table), |cause| catalog.explain(cause));
             return CommitResult::Ready(Err(reject(turn, stop, &commit)));
@@ -70,7 +70,7 @@ impl Attempt<'_> {
             return committing;
         }
         if let Some(committed) = turn.take_locks().and_then(|locks| locks.commit_local(&commit)) {
-            let used = this.used_rows(&commit.ops);
+            let used = this.rows_of(&commit);
             return CommitResult::Later(Box::pin(committed.map_err(|cause| turn.reject(cause.into(), used))));
         }
         if catalog.local.retry_queues.has_blocked_rows()
@@ -131,7 +131,7 @@ impl Attempt<'_> {
 
     fn in_flight(&self, catalog: &Catalog, turn: Turn, commit: &Commit<'_>) -> InFlight {
         let may_wait = self.has_reads() || commit.lock_check().is_some();
-        let used = if may_wait { self.used_rows(&commit.ops) } else { UsedRows::default() };
+        let used = if may_wait { self.rows_of(commit) } else { UsedRows::default() };
         InFlight { turn, used, tables: catalog.commit_tables() }
     }
 }

@@ -51,6 +51,10 @@ impl RowLock {
         Self { key: None, is_value: false, ..self }
     }
 
+    pub(crate) fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
     /// Whether this is an [`exclusive`](Self::exclusive) lock.
     pub(crate) fn is_whole(&self) -> bool {
         self.key.is_none() && self.is_exclusive

@@ -182,6 +182,8 @@ impl Retried for Claiming<'_> {
         let mut fetched = Vec::new();
         let stop = match partition.attempt(catalog, checked, turn.take_locks(), &mut fetched).await {
             Ok(applied) => return Ok(Ok(applied)),
+            // Only the transaction that has made the commit can wait for an explicit lock.
+            Err(Stop::Again(Again::Locked)) => return Ok(Err(StoreError::Locked(partition.id))),
             Err(stop) => stop,
         };
         let mut rows = Vec::from_iter(commit.ops.iter().map(|op| (op.table, op.op.key().map(Into::into))));

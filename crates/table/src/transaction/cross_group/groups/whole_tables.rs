@@ -15,6 +15,7 @@ use crate::router::Destination;
 use crate::router::remote::{Reply, Request};
 use crate::table::Table;
 use crate::transaction::cross_group::read_states::ReadState;
+use crate::transaction::lock_use::LockUse;
 use crate::transaction::retry::{Again, Rejection, Retried, Stop, retry};
 use crate::transaction::{Attempt, Turn};
 
@@ -80,8 +81,8 @@ impl Retried for Clearing {
 impl Catalog {
     /// Clears all partitions of a strong table atomically, and returns the number of rows.
     pub(crate) fn clear_partitions(self: Arc<Self>, handle: Arc<Table>) -> Boxed<'static, i64> {
-        Box::pin(
-            async move { retry(&self, Turn::default(), Clearing { catalog: self.clone(), handle }).await },
-        )
+        let mut turn = Turn::default();
+        turn.set_lock_use(LockUse::Ignores);
+        Box::pin(async move { retry(&self, turn, Clearing { catalog: self.clone(), handle }).await })
     }
 }
