@@ -128,6 +128,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 120
           livenessProbe:
             httpGet:
               path: /livez
@@ -135,6 +136,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A node that hangs ignores SIGTERM, and must not get the week that is meant for handing over data.
+            terminationGracePeriodSeconds: 120
           readinessProbe:
             httpGet:
               path: /readyz

@@ -1,10 +1,11 @@
 //! Copies of backups in S3-compatible storage. An object appears only once its upload is complete.
 
 use std::io::Write;
+use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
-use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig, WriteMultipart};
 
 use crate::backup_directory::SUFFIX;
 use crate::error::BackupError;
@@ -15,6 +16,8 @@ const PART_BYTES: usize = 16 << 20;
 const CONCURRENT_PARTS: usize = 2;
 /// The timeout of a request for one part. At 1 Mbit/s, the concurrent parts take 270 seconds.
 const PART_TIMEOUT: &str = "15m";
+/// How long after its first request a part may be sent again. The default would end before a stalled request times out.
+const PART_RETRY_TIME: Duration = Duration::from_mins(40);
 
 /// A location in S3-compatible storage.
 pub struct Offsite {
@@ -47,7 +50,8 @@ impl Offsite {
         let patient =
             builder.clone().with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout);
         let store = builder.build().map_err(|cause| invalid(&cause))?;
-        let transfers = patient.build().map_err(|cause| invalid(&cause))?;
+        let retries = RetryConfig { retry_timeout: PART_RETRY_TIME, ..RetryConfig::default() };
+        let transfers = patient.with_retry(retries).build().map_err(|cause| invalid(&cause))?;
         Ok(Self {
             url: url.to_owned(),
             store,

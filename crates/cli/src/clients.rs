@@ -108,7 +108,7 @@ pub(crate) struct ClientSettings {
     #[arg(long, env = "MNEMON_SENTINEL", value_name = "NAME")]
     sentinel: Option<String>,
 
-    /// Listen address that answers as a sentinel, so that all nodes name the same master [default: none].
+    /// Listen address that answers as a sentinel [default: port 26379 on the host of --resp].
     #[arg(long, env = "MNEMON_RESP_SENTINEL", value_name = "ADDR", value_parser = address, requires = "sentinel")]
     pub(crate) resp_sentinel: Option<SocketAddr>,
 
@@ -117,7 +117,7 @@ pub(crate) struct ClientSettings {
     announce_resp: Option<(String, u16)>,
 
     /// Address at which Sentinel clients reach --resp-sentinel [default: the announced host of --resp].
-    #[arg(long, env = "MNEMON_ANNOUNCE_SENTINEL", value_name = "HOST:PORT", value_parser = announced, requires = "resp_sentinel")]
+    #[arg(long, env = "MNEMON_ANNOUNCE_SENTINEL", value_name = "HOST:PORT", value_parser = announced, requires = "sentinel")]
     announce_sentinel: Option<(String, u16)>,
 
     /// Close a Redis client's connection instead of replying NOQUORUM or OUTCOMEUNKNOWN, so that its library retries.

@@ -36,6 +36,8 @@ pub struct SentinelNodes {
     pub running: Vec<(ClientAddress, Vec<u8>)>,
     /// The IDs of the members that are stopping or have not replied.
     pub absent: Vec<u128>,
+    /// The ID of the main group's leader.
+    pub leader: Option<u128>,
     /// Whether this node is cut off from the majority.
     pub is_cut_off: bool,
 }

@@ -71,12 +71,7 @@ impl Clients {
             tls,
             bounds,
             keyspace_events,
-            sentinel: sentinel.map(|name| SentinelSettings {
-                name,
-                port: None,
-                announced,
-                announced_sentinel,
-            }),
+            sentinel: sentinel.map(|name| SentinelSettings { name, port: 0, announced, announced_sentinel }),
             sentinel_addr: sentinel_address,
             cluster_addr: cluster_address,
             ..ServerConfig::default()

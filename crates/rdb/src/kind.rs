@@ -72,6 +72,12 @@ impl Kind {
             23 => Self::HashListpackExpiring(false),
             24 => Self::HashExpiring(true),
             25 => Self::HashListpackExpiring(true),
+            // The last is the opcode of a template itself.
+            29..=32 | 242 if version == 15 => {
+                return Err(RdbError::Unsupported(
+                    "hash templates; turn them off in Redis, and rewrite those hashes",
+                ));
+            }
             _ => return Err(RdbError::Damaged("a value has an unknown type")),
         })
     }

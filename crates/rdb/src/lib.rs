@@ -35,11 +35,11 @@ use mnemon_store::Collection;
 pub use error::RdbError;
 pub use snapshot::{Item, Snapshot};
 pub use snapshot_writer::{Dialect, SnapshotWriter};
-pub use value::{decompressed_bytes, restore};
+pub use value::{change_field_expiry, decompressed_bytes, restore};
 pub use writing::{dump, dump_collection, dump_string};
 
 /// The newest supported version of Redis's format.
-pub const VERSION_MAX: u16 = 14;
+pub const VERSION_MAX: u16 = 15;
 
 /// The version of Valkey's format, which diverged from Redis's at 80.
 const VALKEY: u16 = 80;

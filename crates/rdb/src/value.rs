@@ -35,6 +35,20 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
     Ok(restored)
 }
 
+/// Replaces the expiry time of each field in a `DUMP` payload. Returns `None` unless it is a valid hash with such fields.
+pub fn change_field_expiry(payload: &[u8], mut change: impl FnMut(&[u8], u64) -> u64) -> Option<Vec<u8>> {
+    let (&[kind, .., low, high], _) = payload.split_last_chunk::<8>()? else { return None };
+    let kind = Kind::of(kind, u16::from_le_bytes([low, high])).ok()?;
+    matches!(kind, Kind::HashExpiring(_) | Kind::HashExpiringValkey | Kind::HashListpackExpiring(_))
+        .then_some(())?;
+    let Value::Collection(Collection::Hash(before)) = restore(payload).ok()? else { return None };
+    let mut after = before.clone();
+    for field in before.iter().map(|element| element.field()) {
+        before.expires_at(field).into_iter().for_each(|at_ms| after.expire_at(field, change(field, at_ms)));
+    }
+    Some(crate::dump_collection(&Collection::Hash(after)))
+}
+
 /// The total length of a `DUMP` payload's compressed strings once they are decompressed. Allocates nothing. For an
 /// invalid payload, it covers the part that [`restore`] can decode.
 #[must_use]

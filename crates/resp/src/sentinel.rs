@@ -1,18 +1,29 @@
 //! Failover for Sentinel clients.
 //!
-//! Any node serves all data. With a Sentinel port, all nodes name the one that has been ready for longest as the master, so
-//! the master changes only when it fails. Without one, each ready node names itself.
+//! Any node serves all data, so the master is only the node to which these clients are sent. When it is not ready, the
+//! cluster's leader chooses the node that has been ready for longest. One node chooses, so that a broken link between two
+//! others cannot make the role move back and forth.
 //!
 //! Invariant: clients are never led away from keys in local databases, which no other node has.
+
+mod agreement;
+mod events;
 
 use std::collections::BTreeSet;
 
 use mnemon_channels::{Audience as _, Kind};
+use mnemon_table::FormatLevel;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 
 use crate::client_handle::CloseReason;
+use crate::executor::Mode;
 use crate::host::{ClusterNode, Host};
+use events::Announced;
+
+/// The default, as in Redis.
+pub(crate) const SENTINEL_PORT: u16 = 26_379;
 
 /// A host and a port.
 pub type Endpoint = (String, u16);
@@ -23,7 +34,7 @@ pub struct SentinelSettings {
     /// The name under which clients ask for the master.
     pub name: String,
     /// The port that answers as a sentinel.
-    pub port: Option<u16>,
+    pub port: u16,
     /// Where clients reach the ordinary port, if not at the host of the cluster address.
     pub announced: Option<Endpoint>,
     /// Likewise for the Sentinel port.
@@ -38,6 +49,8 @@ pub struct SentinelView {
     pub nodes: Vec<(ClusterNode, Vec<u8>)>,
     /// The IDs of the members that do not answer.
     pub absent: Vec<String>,
+    /// The ID of the cluster's leader.
+    pub leader: Option<String>,
     /// Whether this node is separated from the majority.
     pub is_cut_off: bool,
     /// Whether it can serve clients otherwise.
@@ -74,11 +87,12 @@ struct State {
     /// cut off.
     ready: Vec<Instance>,
     ready_since_ms: Option<u64>,
-    /// Whether clients may use this node.
-    is_usable: bool,
     is_cut_off: bool,
-    /// The last master that was known.
+    /// The master, if it is among `ready`.
     master: Option<Instance>,
+    announced: Announced,
+    /// The task that records another master.
+    replacement: Option<JoinHandle<()>>,
     local_keys: LocalKeys,
 }
 
@@ -119,10 +133,22 @@ impl Sentinel {
         Self { settings, state: Mutex::default() }
     }
 
-    /// The ready nodes of a cluster, starting with the master, and whether clients may use this node.
-    pub(crate) fn ready_nodes(&self) -> (Vec<Instance>, bool) {
+    /// The ready nodes of a cluster, and the master if it is one of them.
+    pub(crate) fn ready_nodes(&self) -> (Vec<Instance>, Option<Instance>) {
         let state = self.state.lock();
-        (state.ready.clone(), state.is_usable)
+        (state.ready.clone(), state.master.clone())
+    }
+}
+
+impl SentinelView {
+    /// Whether this node replaces a master that is not ready. `first` would be the new one, and stands in for a leader that
+    /// answers no Sentinel clients.
+    fn chooses_master(&self, first: &Instance) -> bool {
+        let Some(leader) = &self.leader else { return false };
+        match self.nodes.iter().find(|(node, _)| node.id == *leader) {
+            Some((node, _)) => node.is_this,
+            None => first.is_this && !self.absent.contains(leader),
+        }
     }
 }
 
@@ -147,10 +173,10 @@ impl Host {
     #[must_use]
     pub fn sentinel_report(&self) -> Option<(u16, Vec<u8>)> {
         let Sentinel { settings, state } = self.sentinel.as_ref()?;
-        let SentinelSettings { port: sentinel_port, announced, announced_sentinel, .. } = settings.clone();
+        let SentinelSettings { port, announced, announced_sentinel, .. } = settings.clone();
         let report = Report {
             ready_since_ms: state.lock().ready_since_ms,
-            sentinel_port,
+            sentinel_port: Some(port),
             announced,
             announced_sentinel,
         };
@@ -158,16 +184,33 @@ impl Host {
         Some((self.addr.port(), postcard::to_vec(&(report, has_local_keys)).ok()?))
     }
 
-    /// The master, if this node has a Sentinel port and therefore calls itself a replica of another.
-    pub(crate) fn replica_of(&self) -> Option<Endpoint> {
-        let sentinel = self.sentinel.as_ref().filter(|sentinel| sentinel.settings.port.is_some())?;
-        sentinel
-            .state
-            .lock()
-            .ready
-            .first()
-            .filter(|master| !master.is_this)
-            .map(|master| master.address.clone())
+    /// The master, if this node answers Sentinel clients and therefore calls itself a replica of another.
+    pub(crate) fn replica_of(&self, mode: Mode) -> Option<Endpoint> {
+        let state = self.sentinel.as_ref().filter(|_| mode != Mode::Cluster)?.state.lock();
+        state.master.as_ref().filter(|master| !master.is_this).map(|master| master.address.clone())
+    }
+
+    /// The master among the ready nodes. If it is not one of them, this may start to replace it.
+    fn find_master(&self, state: &mut State, view: &SentinelView) -> Option<Instance> {
+        let first = state.ready.first()?;
+        // Older nodes name this one, and would not replace a recorded master.
+        if !self.catalog.router().has_level(FormatLevel::SAFE_DEFAULTS) {
+            return Some(first.clone());
+        }
+        let recorded = agreement::read(&self.catalog);
+        let master = state.ready.iter().find(|node| Some(&node.id) == recorded.as_ref()).cloned();
+        if master.is_none()
+            && view.chooses_master(first)
+            && state.replacement.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            let replacing = agreement::replace(self.catalog.clone(), recorded, first.id.clone());
+            state.replacement = Some(tokio::spawn(async move {
+                if let Err(cause) = replacing.await {
+                    tracing::debug!(%cause, "could not record the master for Sentinel clients; will retry");
+                }
+            }));
+        }
+        master
     }
 
     /// Updates the view, and makes the clients of a node that has become unusable look for another.
@@ -189,21 +232,20 @@ impl Host {
         state.ready = ready.into_iter().map(|(_, node)| node).collect();
         state.ready_since_ms =
             state.ready_since_ms.or(Some(self.now_ms())).filter(|_| view.is_ready && !view.is_cut_off);
-        state.is_usable = state.ready_since_ms.is_some()
-            && view.nodes.iter().any(|(node, _)| node.is_this && state.local_keys.admits(&node.id));
+        state.master = self.find_master(&mut state, view);
         if !std::mem::replace(&mut state.is_cut_off, view.is_cut_off) && view.is_cut_off {
             tracing::warn!("cannot reach a majority; disconnecting Redis clients so that they fail over");
             self.client_registry.iter().for_each(|client| client.order(CloseReason::Outage));
         }
-        // Clients reconnect and resend their writes when they get this message, so only the loss of their master causes it.
-        if let Some(new) = state.ready.first().cloned().filter(|_| settings.port.is_some())
-            && let Some(old) = state.master.replace(new.clone())
-            && state.ready.iter().all(|node| node.id != old.id)
-        {
-            let ((old_host, old_port), (host, port)) = (old.address, new.address);
-            let switch = format!("{} {old_host} {old_port} {host} {port}", settings.name);
-            drop(state);
-            self.deliver(Kind::Channel, b"+switch-master", switch.as_bytes());
+        let State { announced, master, ready, .. } = &mut *state;
+        let events = if view.is_cut_off {
+            Vec::new()
+        } else {
+            announced.update(&settings.name, master.as_ref(), ready)
+        };
+        drop(state);
+        for (channel, message) in events {
+            self.deliver(Kind::Channel, channel.as_bytes(), message.as_bytes());
         }
     }
 }

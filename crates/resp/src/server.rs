@@ -29,7 +29,7 @@ use crate::executor::Mode;
 use crate::host::{Host, Settings};
 use crate::keyspace::KeyspaceEvents;
 use crate::protocol::Limits;
-use crate::sentinel::SentinelSettings;
+use crate::sentinel::{SENTINEL_PORT, SentinelSettings};
 use crate::users::UserSpec;
 use acceptor::{Transport, close_gracefully};
 pub(crate) use connection_slot::ConnectionSlot;
@@ -61,7 +61,7 @@ pub struct ServerConfig {
     pub keyspace_events: KeyspaceEvents,
     /// How Sentinel clients find the server. The port is that of `sentinel_addr`. Default none.
     pub sentinel: Option<SentinelSettings>,
-    /// The address that answers as a sentinel. Default none.
+    /// The address that answers as a sentinel. Default: with `sentinel`, port 26379 on the host of `addr`.
     pub sentinel_addr: Option<SocketAddr>,
     /// Limits for one request. Argument and request lengths are taken from `bounds`.
     pub limits: Limits,
@@ -176,11 +176,12 @@ impl Server {
         };
         let tls_addr = listen_at(secure_addr, true, Mode::Standalone)?.or(tls.as_ref().map(|_| addr));
         let cluster_addr = listen_at(config.cluster_addr, false, Mode::Cluster)?;
-        let sentinel_addr = listen_at(config.sentinel_addr, is_secure, Mode::Sentinel)?;
+        let usual = config.sentinel.as_ref().map(|_| SocketAddr::new(addr.ip(), SENTINEL_PORT));
+        let sentinel_addr = listen_at(config.sentinel_addr.or(usual), is_secure, Mode::Sentinel)?;
         let runtimes = threads.runtimes().to_vec();
         let ServerConfig { password, users, bounds, keyspace_events, sentinel, limits, .. } = config;
         let sentinel =
-            sentinel.map(|of| SentinelSettings { port: sentinel_addr.map(|addr| addr.port()), ..of });
+            sentinel.zip(sentinel_addr).map(|(of, addr)| SentinelSettings { port: addr.port(), ..of });
         let settings =
             Settings { addr, password, users, threads: runtimes.len(), bounds, keyspace_events, sentinel };
         let host = Arc::new(Host::new(catalog, settings));

@@ -8,6 +8,7 @@ mod lag;
 mod mark;
 mod sink;
 mod source;
+mod trimming;
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};

@@ -12,6 +12,7 @@ use crate::beam::{Elixir, Epmd, has_program};
 use crate::cluster::{Cluster, LOCAL, ask, refusal};
 use crate::crash::connect;
 use crate::data::place;
+use crate::failover::named_master;
 use crate::http::request;
 use crate::partitions::ctl;
 use crate::process::{Running, binary, binary_on, finished, wait_until};
@@ -194,15 +195,11 @@ fn sentinel_clients_are_not_led_away_from_local_keys() {
     cluster.flags = flags.map(str::to_owned).into();
     cluster.join();
     cluster.join();
-    let master = |cluster: &Cluster, at: usize| {
-        let command = ["SENTINEL", "get-master-addr-by-name", "shop"];
-        ask::<Option<(String, u16)>>(&mut cluster.client(at), &command).unwrap().map(|(_, port)| port)
-    };
     let holder = Some(cluster.node(1).address().port());
     run(&mut cluster.client(1), "SET k v");
-    wait_until(|| (0..3).all(|at| master(&cluster, at) == holder));
+    wait_until(|| (0..3).all(|at| named_master(&cluster, at) == holder));
     cluster.kill(1);
-    wait_until(|| [0, 2].into_iter().all(|at| master(&cluster, at).is_none()));
+    wait_until(|| [0, 2].into_iter().all(|at| named_master(&cluster, at).is_none()));
     cluster.restart(1);
-    wait_until(|| (0..3).all(|at| master(&cluster, at) == holder));
+    wait_until(|| (0..3).all(|at| named_master(&cluster, at) == holder));
 }

@@ -36,6 +36,21 @@ fn expect_clients_on(cluster: &Cluster, programs: &mut [Child], nodes: &[usize],
     }
 }
 
+#[cfg(test)]
+fn sentinel_address(cluster: &Cluster, at: usize) -> SocketAddr {
+    let line = cluster.node(at).banner().lines().find_map(|line| line.trim().strip_prefix("Sentinel "));
+    line.unwrap().parse().unwrap()
+}
+
+/// The port of the master that a node names.
+#[cfg(test)]
+pub(crate) fn named_master(cluster: &Cluster, at: usize) -> Option<u16> {
+    let mut sentinel = connect(sentinel_address(cluster, at)).unwrap();
+    ask::<Option<(String, u16)>>(&mut sentinel, &["SENTINEL", "get-master-addr-by-name", "shop"])
+        .unwrap()
+        .map(|(_, port)| port)
+}
+
 /// Starts redis-py and ioredis with these sentinels.
 #[cfg(test)]
 fn sentinel_clients(modules: OsString, ports: [u16; 3]) -> [Child; 2] {
@@ -60,10 +75,7 @@ fn the_sentinel_ports_name_one_master_until_it_fails() {
     let mut cluster =
         three_nodes("sentinel-port", &["--lab", "--sentinel", "shop", "--resp-sentinel", "127.0.0.1:0"]);
     let ports = [0, 1, 2].map(|at| cluster.node(at).address().port());
-    let addresses: [SocketAddr; 3] = [0, 1, 2].map(|at| {
-        let line = cluster.node(at).banner().lines().find_map(|line| line.trim().strip_prefix("Sentinel "));
-        line.unwrap().parse().unwrap()
-    });
+    let addresses = [0, 1, 2].map(|at| sentinel_address(&cluster, at));
     let mut sentinels = addresses.map(|address| Sentinel::build(vec![format!("redis://{address}")]).unwrap());
     // The library checks the roles of the sentinel, the master and the replicas.
     let mut layout = |at: usize| {
@@ -91,28 +103,25 @@ fn the_sentinel_ports_name_one_master_until_it_fails() {
 
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
-fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
-    let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
-        return println!("skipped: MNEMON_NODE_MODULES is not set");
-    };
-    let mut cluster = three_nodes("sentinel", &["--lab", "--sentinel", "shop"]);
-    let knows_all = |at| {
-        ask::<Vec<Value>>(&mut cluster.client(at), &["SENTINEL", "SENTINELS", "shop"])
-            .is_ok_and(|others| others.len() == 2)
-    };
-    wait_until(|| knows_all(0));
-    assert!(refusal(&mut cluster.client(0), &["SENTINEL", "MASTER", "other"]).contains("No such master"));
-    let mut programs = sentinel_clients(modules, [0, 1, 2].map(|at| cluster.node(at).address().port()));
-    expect_clients_on(&cluster, &mut programs, &[0], "cached");
-    expect_clients_on(&cluster, &mut programs, &[0], "invalidated");
+fn a_paused_master_stays_replaced_and_reports_that_it_is_writable() {
+    let cluster = three_nodes("sentinel-pause", &["--sentinel", "shop", "--resp-sentinel", "127.0.0.1:0"]);
+    let ports = [0, 1, 2].map(|at| cluster.node(at).address().port());
+    wait_until(|| (0..3).all(|at| named_master(&cluster, at) == Some(ports[0])));
+    assert!(refusal(&mut cluster.client(0), &["SENTINEL", "MASTERS"]).contains("Sentinel port"));
+    let mut listener = connect(sentinel_address(&cluster, 2)).unwrap();
+    let mut events = listener.as_pubsub();
+    events.subscribe(&["+switch-master", "+slave"]).unwrap();
+    let mut expect =
+        |text: String| while events.get_message().unwrap().get_payload::<String>().unwrap() != text {};
 
-    cluster.cut(0, &[1, 2], false);
-    expect_clients_on(&cluster, &mut programs, &[1, 2], "cut");
-    cluster.cut(0, &[], false);
-    wait_until(|| knows_all(0));
-    cluster.kill(1);
-    expect_clients_on(&cluster, &mut programs, &[2, 0], "killed");
-    programs.into_iter().for_each(|program| assert!(program.wait_with_output().unwrap().status.success()));
+    cluster.node(0).signal("STOP");
+    expect(format!("shop 127.0.0.1 {} 127.0.0.1 {}", ports[0], ports[1]));
+    cluster.node(0).signal("CONT");
+    expect(format!("slave 127.0.0.1:{0} 127.0.0.1 {0} @ shop 127.0.0.1 {1}", ports[0], ports[1]));
+    wait_until(|| (0..3).all(|at| named_master(&cluster, at) == Some(ports[1])));
+    let setting: (String, String) =
+        ask(&mut cluster.client(0), &["CONFIG", "GET", "replica-read-only"]).unwrap();
+    assert_eq!(setting.1, "no");
 }
 
 #[test]

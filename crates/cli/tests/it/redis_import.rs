@@ -214,6 +214,24 @@ fn a_key_whose_short_ttl_is_extended_during_an_import_arrives() {
 }
 
 #[test]
+fn an_import_applies_trimming_with_a_limit() {
+    let Some(redis) = Redis::start() else { return };
+    let (mut theirs, node) = (redis.client(), start(&place("redis-limit")));
+    let mut ours = client_of(&node);
+    run::<()>(&mut theirs, "SET first 1");
+    let follower = follow(&node, &redis);
+    wait_until(|| ours.exists("first").expect("it replies"));
+    for command in ["XADD s 1-1 n 1", "XADD s MAXLEN ~ 9 LIMIT 5 2-1 limit 2", "SET last 1"] {
+        run::<()>(&mut theirs, command);
+    }
+    wait_until(|| ours.exists("last").expect("it replies"));
+    assert_eq!(run::<u64>(&mut ours, "XLEN s"), 2);
+    follower.signal("INT");
+    let (status, log) = follower.end();
+    assert!(status.success(), "{log}");
+}
+
+#[test]
 fn a_key_that_is_renamed_copied_or_moved_during_an_import_keeps_its_ttl() {
     let before = ["SET a 1 EX 300", "SET b 2 EX 400", "SET c 3 EX 500", "SET d 4 EX 600"];
     let delayed = ["RENAME a renamed", "COPY b copied", "MOVE c 1", "SWAPDB 1 2", "MSET d 5"];

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_links::NodeId;
+use mnemon_store::GroupId;
 use tokio::time::timeout;
 
 use super::Services;
@@ -44,7 +45,9 @@ async fn look(tables: &ClusterTables) -> SentinelNodes {
         Some((client_address(member, port, controller.peers.own()), report.into_vec()))
     });
     let absent = absent.into_iter().map(|(member, _)| member.node).collect();
-    SentinelNodes { running: running.collect(), absent, is_cut_off }
+    let leader = controller.copies.get(GroupId::MAIN).and_then(|main| main.member.leader());
+    let leader = members.iter().find(|member| Some(member.number) == leader).map(|member| member.node);
+    SentinelNodes { running: running.collect(), absent, leader, is_cut_off }
 }
 
 async fn ask(services: &Services, node: NodeId) -> Option<Reply> {

@@ -132,15 +132,14 @@ impl NodeBuilder {
         Self(self.0.resp_cluster(address))
     }
 
-    /// Answers Sentinel clients that ask for the master with this name, at the [`resp`](Self::resp) address. The node
+    /// Answers Sentinel clients that ask for the master with this name, at [their own port](Self::resp_sentinel). The node
     /// then disconnects its Redis clients when it is cut off from the cluster. Default: off.
     #[cfg(feature = "cluster")]
     pub fn sentinel(self, name: impl Into<String>) -> Self {
         Self(self.0.sentinel(name))
     }
 
-    /// Answers as a sentinel on this address. All nodes then name the same master, and the others call themselves its
-    /// replicas. Requires [`sentinel`](Self::sentinel). Default: none.
+    /// The address for [`sentinel`](Self::sentinel). Default: port 26379 on the host of [`resp`](Self::resp).
     #[cfg(feature = "cluster")]
     pub fn resp_sentinel(self, address: SocketAddr) -> Self {
         Self(self.0.resp_sentinel(address))

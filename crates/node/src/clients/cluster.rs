@@ -69,13 +69,19 @@ impl ClientServer for ClusterLink {
         Some(self.host.upgrade()?.run_calls(leader, calls))
     }
 
-    fn set_sentinel_nodes(&self, SentinelNodes { running, absent, is_cut_off }: SentinelNodes) {
+    fn set_sentinel_nodes(&self, SentinelNodes { running, absent, leader, is_cut_off }: SentinelNodes) {
         let Some(host) = self.host.upgrade() else { return };
         let is_ready = running.iter().any(|(node, _)| node.is_this)
             && self.cluster.failure().or_else(|| self.cluster.disc_failure()).is_none()
             && host.catalog().loading().is_empty();
         let nodes = running.into_iter().map(|(node, report)| (redis_node(node), report)).collect();
         let absent = absent.into_iter().map(redis_id).collect();
-        host.set_sentinel_view(&SentinelView { nodes, absent, is_cut_off, is_ready });
+        host.set_sentinel_view(&SentinelView {
+            nodes,
+            absent,
+            leader: leader.map(redis_id),
+            is_cut_off,
+            is_ready,
+        });
     }
 }

@@ -123,8 +123,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Answers as a sentinel on this address. All nodes then name the same master, and the others call themselves its
-    /// replicas. Requires [`sentinel`](Self::sentinel). Default: none.
+    /// The address for [`sentinel`](Self::sentinel). Default: port 26379 on the host of [`resp`](Self::resp).
     #[must_use]
     pub fn resp_sentinel(mut self, address: SocketAddr) -> Self {
         self.servers.clients.sentinel_address = Some(address);

@@ -247,13 +247,14 @@ fn cluster(_: &Host, lines: &mut Lines) {
 
 fn replication(host: &Host, lines: &mut Lines) {
     // Clients send writes only to a master, and every node accepts them. Only Sentinel clients need replicas.
-    let master = host.replica_of();
+    let master = host.replica_of(lines.1);
     lines.put("role", if master.is_some() { "slave" } else { "master" });
     if let Some((host, port)) = master {
         lines.put("master_host", host);
         lines.put("master_port", port);
         lines.put("master_link_status", "up");
         lines.put("master_sync_in_progress", 0);
+        lines.put("slave_read_only", 0);
     }
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");

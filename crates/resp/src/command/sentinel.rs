@@ -62,19 +62,14 @@ struct Layout {
 
 impl Layout {
     fn of(client: &Client, sentinel: &Sentinel) -> Self {
-        let (host, (ready, is_ready)) = (client.host(), sentinel.ready_nodes());
+        let (host, (ready, master)) = (client.host(), sentinel.ready_nodes());
         // The client is known to reach this host.
         let local: SocketAddr = client.handle.local.parse().unwrap_or(host.addr);
-        let port = if client.executor.mode == Mode::Sentinel { host.addr.port() } else { local.port() };
-        let address =
-            sentinel.settings.announced.clone().unwrap_or((local.ip().to_canonical().to_string(), port));
+        let reached = (local.ip().to_canonical().to_string(), host.addr.port());
+        let address = sentinel.settings.announced.clone().unwrap_or(reached);
         let own = Instance { id: host.run_id.clone(), sentinel: address.clone(), address, is_this: true };
-        let (master, is_down) = match (host.topology().is_some(), sentinel.settings.port.is_some()) {
-            (false, _) => (own, false),
-            (true, false) => (own, !is_ready),
-            (true, true) => (ready.first().cloned().unwrap_or(own), ready.is_empty()),
-        };
-        Self { master, is_down, ready }
+        let is_down = host.topology().is_some() && master.is_none();
+        Self { master: master.unwrap_or(own), is_down, ready }
     }
 
     fn replicas(&self) -> impl Iterator<Item = &Instance> {
@@ -138,6 +133,12 @@ pub(super) fn sentinel(client: &mut Client, args: Args<'_>) -> Answer {
             "ERR this node does not answer Sentinel clients; start it with --sentinel NAME",
         );
     };
+    if client.executor.mode != Mode::Sentinel {
+        return Answer::failure(format!(
+            "ERR send SENTINEL to this node's Sentinel port, {}",
+            sentinel.settings.port
+        ));
+    }
     let (name, layout) = (&sentinel.settings.name, Layout::of(client, sentinel));
     let (is_known, (host, port)) = (arg(args, 2) == name.as_bytes(), &layout.master.address);
     Answer::from(match arg(args, 1).to_ascii_lowercase().as_slice() {
@@ -160,7 +161,10 @@ pub(super) fn sentinel(client: &mut Client, args: Args<'_>) -> Answer {
 pub(super) fn role(executor: &mut Executor, _: Args<'_>) -> Answer {
     let (host, word) = (&executor.host, Reply::StaticBulk);
     Answer::from(Reply::Array(
-        match (host.sentinel.as_ref().filter(|_| executor.mode == Mode::Sentinel), host.replica_of()) {
+        match (
+            host.sentinel.as_ref().filter(|_| executor.mode == Mode::Sentinel),
+            host.replica_of(executor.mode),
+        ) {
             (Some(sentinel), _) => {
                 vec![word("sentinel"), Reply::Array(vec![Reply::bulk(&sentinel.settings.name)])]
             }

@@ -9,8 +9,15 @@ use super::Rights;
 use crate::client::table_of_channel;
 
 /// The channels that client libraries subscribe to for client-side caching and for Sentinel failover.
-const PROTOCOL_CHANNELS: [&[u8]; 4] =
-    [crate::tracking::CHANNEL.as_bytes(), b"+switch-master", b"+replica-reconf-done", b"+slave-reconf-done"];
+const PROTOCOL_CHANNELS: [&[u8]; 7] = [
+    crate::tracking::CHANNEL.as_bytes(),
+    b"+switch-master",
+    b"+sdown",
+    b"-sdown",
+    b"+slave",
+    b"+replica-reconf-done",
+    b"+slave-reconf-done",
+];
 
 /// The database whose keyspace events a channel carries. For a pattern, all matching channels have that database.
 fn database_of(channel: &[u8]) -> Option<Vec<u8>> {

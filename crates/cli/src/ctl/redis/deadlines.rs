@@ -1,4 +1,4 @@
-//! The expiry times of the keys that are copied from a running server.
+//! The expiry times of the keys and hash fields that are copied from a running server.
 //!
 //! A key must not expire on the node while a command that extends its TTL is still on its way. So the node
 //! gets every expiry time plus a grace period, and the `DEL` that Redis sends when a key expires removes it
@@ -9,14 +9,17 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-/// The true expiry times of keys, in milliseconds since the epoch, by database.
-pub(super) type Times = BTreeMap<u64, HashMap<Vec<u8>, u64>>;
+/// A value for each key, by database.
+type ByKey<T> = BTreeMap<u64, HashMap<Vec<u8>, T>>;
+/// The true expiry times of keys or fields, in milliseconds since the epoch.
+pub(super) type Times = HashMap<Vec<u8>, u64>;
 
 /// The expiry times of the source's keys, and the grace period that is added to them on the Mnemon node.
 #[derive(Default)]
 pub(super) struct Deadlines {
     pub(super) grace_ms: u64,
-    pub(super) times: Times,
+    pub(super) times: BTreeMap<u64, Times>,
+    pub(super) fields: ByKey<Times>,
     /// The database and expiry time of each key imported without a grace period. Such keys need no correction,
     /// so their names are not recorded.
     exact: Vec<(u64, u64)>,
@@ -47,6 +50,44 @@ fn has_option(options: &[&[u8]], name: &str) -> bool {
     options.iter().any(|option| option.eq_ignore_ascii_case(name.as_bytes()))
 }
 
+fn remove<T>(all: &mut ByKey<T>, database: u64, key: &[u8]) -> Option<T> {
+    all.get_mut(&database)?.remove(key)
+}
+
+/// Follows a command that deletes, renames, moves or copies keys. Returns `None` if no recorded key is affected.
+fn track<T: Clone>(all: &mut ByKey<T>, database: u64, name: &[u8], arguments: &[&[u8]]) -> Option<()> {
+    let (database, key, value) = match (name, arguments) {
+        (b"RENAME" | b"RENAMENX", &[key, new_key]) => (database, new_key, remove(all, database, key)?),
+        (b"MOVE", &[key, other]) => (number(other)?, key, remove(all, database, key)?),
+        (b"COPY", &[key, new_key, ref options @ ..]) => {
+            let other = options.windows(2).find(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
+            (
+                other.map_or(Some(database), |pair| number(pair[1]))?,
+                new_key,
+                all.get(&database)?.get(key)?.clone(),
+            )
+        }
+        (b"SWAPDB", &[one, other]) => {
+            let (one, other): (u64, u64) = (number(one)?, number(other)?);
+            let swapped = [(other, all.remove(&one)), (one, all.remove(&other))];
+            all.extend(swapped.into_iter().filter_map(|(number, keys)| Some((number, keys?))));
+            return Some(());
+        }
+        (b"DEL" | b"UNLINK", keys) => {
+            keys.iter().for_each(|key| drop(remove(all, database, key)));
+            return Some(());
+        }
+        (b"FLUSHDB", _) => return all.remove(&database).map(drop),
+        (b"FLUSHALL", _) => {
+            all.clear();
+            return Some(());
+        }
+        _ => return None,
+    };
+    all.entry(database).or_default().insert(key.to_vec(), value);
+    Some(())
+}
+
 impl Deadlines {
     pub(super) fn new(grace_ms: u64) -> Self {
         Self { grace_ms, ..Self::default() }
@@ -62,8 +103,51 @@ impl Deadlines {
         with_grace(at_ms, self.grace_ms)
     }
 
-    fn remove(&mut self, database: u64, key: &[u8]) -> Option<u64> {
-        self.times.get_mut(&database)?.remove(key)
+    fn record_field(&mut self, database: u64, (key, field): (&[u8], &[u8]), at_ms: u64) -> u64 {
+        self.fields
+            .entry(database)
+            .or_default()
+            .entry(key.to_vec())
+            .or_default()
+            .insert(field.to_vec(), at_ms);
+        with_grace(at_ms, self.grace_ms)
+    }
+
+    /// Records the expiry times of the fields in a `DUMP` payload. If there are any, returns the payload to give to the node.
+    pub(super) fn record_fields(&mut self, database: u64, key: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
+        (self.grace_ms > 0).then_some(())?;
+        mnemon_rdb::change_field_expiry(payload, |field, at_ms| {
+            self.record_field(database, (key, field), at_ms)
+        })
+    }
+
+    /// Like `translate`, for the commands that set the expiry time of fields.
+    fn translate_fields(
+        &mut self,
+        database: u64,
+        name: &[u8],
+        arguments: &[&[u8]],
+        now_ms: u64,
+    ) -> Option<Vec<Vec<u8>>> {
+        let (key, rest) = arguments.split_first()?;
+        let (options, fields) =
+            rest.split_at(rest.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS"))?);
+        let unit = |unit: &[u8]| time_of(unit, options.first()?, now_ms);
+        let at_ms = match name {
+            b"HEXPIRE" => unit(b"EX"),
+            b"HPEXPIRE" => unit(b"PX"),
+            b"HEXPIREAT" => unit(b"EXAT"),
+            b"HPEXPIREAT" => unit(b"PXAT"),
+            b"HSETEX" | b"HGETEX" => options.windows(2).find_map(|pair| time_of(pair[0], pair[1], now_ms)),
+            _ => None,
+        }?;
+        let has_values = name == b"HSETEX";
+        for field in fields.iter().skip(2).step_by(1 + usize::from(has_values)) {
+            self.record_field(database, (key, field), at_ms);
+        }
+        let at = with_grace(at_ms, self.grace_ms).to_string();
+        let head: &[&[u8]] = if has_values { &[name, key, b"PXAT"] } else { &[b"HPEXPIREAT", key] };
+        Some([head, &[at.as_bytes()], fields].concat().into_iter().map(<[u8]>::to_vec).collect())
     }
 
     /// Records the effect of a replicated command on expiry times. If the command sets one, returns the
@@ -82,7 +166,7 @@ impl Deadlines {
                     return command(&[b"SET", key, value, b"PXAT", &at]);
                 }
                 if !has_option(options, "KEEPTTL") {
-                    self.remove(database, key);
+                    remove(&mut self.times, database, key);
                 }
                 None
             }
@@ -101,47 +185,24 @@ impl Deadlines {
                     b"0" => ttl.to_vec(),
                     _ => delayed(key, if has_option(options, "ABSTTL") { &b"PXAT"[..] } else { b"PX" }, ttl)?,
                 };
-                command(&[b"RESTORE", key, &at, payload, b"REPLACE", b"ABSTTL"])
+                let changed = self.record_fields(database, key, payload);
+                command(&[b"RESTORE", key, &at, changed.as_deref().unwrap_or(payload), b"REPLACE", b"ABSTTL"])
+            }
+            (b"PERSIST", &[key]) => remove(&mut self.times, database, key).and(None),
+            (b"HDEL" | b"HPERSIST", &[key, ref fields @ ..]) => {
+                let times = self.fields.get_mut(&database)?.get_mut(key)?;
+                fields
+                    .iter()
+                    .skip(if name == b"HDEL" { 0 } else { 2 })
+                    .for_each(|field| _ = times.remove(*field));
+                times.is_empty().then(|| remove(&mut self.fields, database, key)).and(None)
             }
             _ => {
-                self.track(database, &name, arguments);
-                None
+                track(&mut self.times, database, &name, arguments);
+                track(&mut self.fields, database, &name, arguments);
+                self.translate_fields(database, &name, arguments, now_ms)
             }
         }
-    }
-
-    /// Updates the recorded expiry times for a command that deletes, renames, moves or copies keys. Returns
-    /// `None` if no recorded time is affected.
-    fn track(&mut self, database: u64, name: &[u8], arguments: &[&[u8]]) -> Option<()> {
-        match (name, arguments) {
-            (b"DEL" | b"UNLINK" | b"PERSIST", keys) => {
-                for key in keys {
-                    self.remove(database, key);
-                }
-            }
-            (b"RENAME" | b"RENAMENX", &[key, new_key]) => {
-                let at_ms = self.remove(database, key)?;
-                self.record(database, new_key, at_ms);
-            }
-            (b"MOVE", &[key, other]) => {
-                let at_ms = self.remove(database, key)?;
-                self.record(number(other)?, key, at_ms);
-            }
-            (b"COPY", &[key, new_key, ref options @ ..]) => {
-                let at_ms = *self.times.get(&database)?.get(key)?;
-                let other = options.windows(2).find(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
-                self.record(other.map_or(Some(database), |pair| number(pair[1]))?, new_key, at_ms);
-            }
-            (b"SWAPDB", &[one, other]) => {
-                let (one, other): (u64, u64) = (number(one)?, number(other)?);
-                let swapped = [(other, self.times.remove(&one)), (one, self.times.remove(&other))];
-                self.times.extend(swapped.into_iter().filter_map(|(number, times)| Some((number, times?))));
-            }
-            (b"FLUSHDB", _) => drop(self.times.remove(&database)),
-            (b"FLUSHALL", _) => self.times.clear(),
-            _ => return None,
-        }
-        Some(())
     }
 
     /// An upper bound on the keys of a database that have expired on the node but that the source has not deleted yet.
@@ -180,6 +241,24 @@ mod tests {
             let mut deadlines = Deadlines::new(7);
             assert_eq!(translate(&mut deadlines, command).as_deref(), Some(expected));
             assert_eq!([52_006, 52_007].map(|now_ms| deadlines.overdue(0, now_ms)), [0, 1], "{command}");
+        }
+    }
+
+    #[test]
+    fn every_command_that_sets_the_expiry_time_of_fields_gets_the_grace_period() {
+        for (command, expected) in [
+            ("HPEXPIREAT h 52000 GT FIELDS 2 a b", "HPEXPIREAT h 52007 FIELDS 2 a b"),
+            ("hexpire h 2 fields 2 a b", "HPEXPIREAT h 52007 fields 2 a b"),
+            ("HGETEX h PX 2000 FIELDS 2 a b", "HPEXPIREAT h 52007 FIELDS 2 a b"),
+            ("HSETEX h FNX PXAT 52000 FIELDS 2 a 1 b 2", "HSETEX h PXAT 52007 FIELDS 2 a 1 b 2"),
+        ] {
+            let mut deadlines = Deadlines::new(7);
+            assert_eq!(translate(&mut deadlines, command).as_deref(), Some(expected));
+            assert_eq!(
+                ["HDEL h a", "RENAME h new"].map(|later| translate(&mut deadlines, later)),
+                [None, None]
+            );
+            assert_eq!(deadlines.fields[&0], [(b"new".to_vec(), [(b"b".to_vec(), 52_000)].into())].into());
         }
     }
 

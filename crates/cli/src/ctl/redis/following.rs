@@ -197,6 +197,13 @@ fn copy(
                     sink.set_grace(CAUGHT_UP_GRACE_MS, || drop(source.send_heartbeat()))?;
                     phase = Phase::GraceShortened;
                 }
+                (Phase::GraceShortened, true) | (Phase::InStep, _) if sink.has_skipped() => {
+                    print_status(
+                        bar,
+                        &format!("caught up with {}, but data was left out; Ctrl-C lists it", source.url()),
+                    );
+                    phase = Phase::Incomplete;
+                }
                 (Phase::GraceShortened, true) => {
                     print_caught_up(bar, source.url());
                     phase = Phase::InStep;
@@ -220,6 +227,8 @@ enum Phase {
     /// Changes queued up while the expiry times were rewritten, so the import must catch up again.
     GraceShortened,
     InStep,
+    /// It has caught up, but has left something out.
+    Incomplete,
 }
 
 /// Applies the commands that have arrived, up to the offset `goal`, or waits a second for more.

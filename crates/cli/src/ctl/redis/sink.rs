@@ -1,7 +1,7 @@
 //! Writes imported keys to the node. Commands are pipelined in batches, and replies are checked while the
 //! next batch fills.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
 use mnemon_resp::protocol::Reply;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::OnExistingKeys;
 use super::counts::Sizes;
 use super::deadlines::{Deadlines, with_grace};
+use super::trimming::without_limit;
 use crate::client::{Client, encode};
 use crate::ctl::left_out::SkippedItems;
 use crate::error::CliError;
@@ -93,25 +94,37 @@ impl Sink {
 
     fn rewrite_expiries(&mut self, grace_ms: u64, mut keep_alive: impl FnMut()) -> Result<(), CliError> {
         let (selected, old_ms) = (self.database, std::mem::replace(&mut self.deadlines.grace_ms, grace_ms));
-        let times = std::mem::take(&mut self.deadlines.times);
-        for (database, keys) in &times {
+        let (keys, fields) =
+            (std::mem::take(&mut self.deadlines.times), std::mem::take(&mut self.deadlines.fields));
+        for database in BTreeSet::from_iter(keys.keys().chain(fields.keys())) {
             self.select(*database)?;
-            for some in keys.iter().collect::<Vec<_>>().chunks(BATCH_COMMANDS) {
+            let of_keys = keys.get(database).into_iter().flatten().map(|(key, at_ms)| (key, None, *at_ms));
+            let of_fields = fields.get(database).into_iter().flatten();
+            let of_fields = of_fields
+                .flat_map(|(key, all)| all.iter().map(move |(field, at_ms)| (key, Some(field), *at_ms)));
+            for some in Vec::from_iter(of_keys.chain(of_fields)).chunks(BATCH_COMMANDS) {
                 keep_alive();
-                let commands: Vec<[&[u8]; 2]> =
-                    some.iter().map(|(key, _)| [&b"PEXPIRETIME"[..], key]).collect();
-                for (&(key, &at_ms), reply) in some.iter().zip(self.ask_all(&commands)?) {
-                    self.check_reply(&reply, &shown(key))?;
-                    if matches!(reply, Reply::Int(found) if u64::try_from(found) == Ok(with_grace(at_ms, old_ms)))
+                let asked =
+                    some.iter().map(|(key, field, _)| expiry_command(key, field.map(Vec::as_slice), None));
+                for (&(key, field, at_ms), reply) in some.iter().zip(self.ask_all(&Vec::from_iter(asked))?) {
+                    let found = if let Reply::Array(found) = &reply { found.first() } else { Some(&reply) };
+                    // The key of a field may have another type by now.
+                    if !matches!(&reply, Reply::Error(text) if text.starts_with("WRONGTYPE ")) {
+                        self.check_reply(&reply, &shown(key))?;
+                    }
+                    if matches!(found, Some(Reply::Int(found)) if u64::try_from(*found) == Ok(with_grace(at_ms, old_ms)))
                     {
                         let expiry = with_grace(at_ms, grace_ms).to_string();
-                        encode(&[&b"PEXPIREAT"[..], key, expiry.as_bytes()], &mut self.batch);
+                        encode(
+                            &expiry_command(key, field.map(Vec::as_slice), Some(expiry.as_bytes())),
+                            &mut self.batch,
+                        );
                         self.sent(shown(key))?;
                     }
                 }
             }
         }
-        self.deadlines.times = times;
+        (self.deadlines.times, self.deadlines.fields) = (keys, fields);
         self.select(selected)?;
         self.flush_and_wait()
     }
@@ -168,7 +181,15 @@ impl Sink {
         }
         let expiry =
             expires_at_ms.map_or(0, |at_ms| self.deadlines.record(self.database, key, at_ms)).to_string();
-        let words: [&[u8]; 6] = [b"RESTORE", key, expiry.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
+        let changed = self.deadlines.record_fields(self.database, key, payload);
+        let words: [&[u8]; 6] = [
+            b"RESTORE",
+            key,
+            expiry.as_bytes(),
+            changed.as_deref().unwrap_or(payload),
+            b"REPLACE",
+            b"ABSTTL",
+        ];
         encode(&words, &mut self.batch);
         self.keys += 1;
         self.sent(shown(key))
@@ -183,6 +204,7 @@ impl Sink {
         let now_ms = self.now_ms();
         match self.deadlines.translate(self.database, &words, now_ms) {
             Some(translated) => encode(&translated, &mut self.batch),
+            None if let Some(exact) = without_limit(&words) => encode(&exact, &mut self.batch),
             None => self.batch.extend(command),
         }
         self.sent(words.iter().take(2).map(|word| shown(word)).collect::<Vec<_>>().join(" "))
@@ -277,6 +299,11 @@ impl Sink {
         self.deadlines.overdue(database, self.now_ms() + CLOCK_ERROR_MS)
     }
 
+    /// Whether the node lacks something that the source has sent.
+    pub(super) fn has_skipped(&self) -> bool {
+        !self.left_out.is_empty()
+    }
+
     /// Reports the skipped items.
     ///
     /// # Errors
@@ -287,6 +314,21 @@ impl Sink {
         }
         Err(CliError::Refused(format!("some data was left out:{}", self.left_out.lines())))
     }
+}
+
+/// The command that reads the expiry time of a key or a field or, with `new`, sets it.
+fn expiry_command<'w>(key: &'w [u8], field: Option<&'w [u8]>, new: Option<&'w [u8]>) -> Vec<&'w [u8]> {
+    let name: &[u8] = match (field, new) {
+        (None, None) => b"PEXPIRETIME",
+        (None, Some(_)) => b"PEXPIREAT",
+        (Some(_), None) => b"HPEXPIRETIME",
+        (Some(_), Some(_)) => b"HPEXPIREAT",
+    };
+    [name, key]
+        .into_iter()
+        .chain(new)
+        .chain(field.into_iter().flat_map(|field| [&b"FIELDS"[..], b"1", field]))
+        .collect()
 }
 
 /// A name, truncated and made printable.

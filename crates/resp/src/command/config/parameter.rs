@@ -130,8 +130,10 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         |_, bounds| bounds.max_bulk_len.to_string(),
         |bounds, text| memory(text, MIB..=i64::MAX).map(|bytes| bounds.max_bulk_len = size(bytes)),
     ),
+    constant("replica-read-only", no),
     Parameter { name: "requirepass", get: password, set: Setter::Password },
     constant("save", nothing),
+    constant("slave-read-only", no),
     bound(
         "slowlog-log-slower-than",
         |_, bounds| bounds.slowlog_slower_than_us.to_string(),
