@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
-const { agree, button, command, everyLook, open, row, step } = require("./console-driver.js");
+const { agree, button, choose, command, everyLook, open, row, step } = require("./console-driver.js");
 
 const LARGE = "9007199254740993";
 
@@ -10,8 +10,6 @@ async function download(link) {
   const [file] = await Promise.all([link.page().waitForEvent("download"), link.click()]);
   return readFileSync(await file.path());
 }
-
-const choose = (page, name, buffer) => page.locator("input[type=file]").setInputFiles({ name, mimeType: "text/plain", buffer });
 
 async function records(page, url) {
   step("A file in UTF-16 is imported, and its records are paged, sorted and exported with exact numbers.");

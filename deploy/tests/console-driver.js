@@ -5,6 +5,7 @@ const { spawn } = require("node:child_process");
 const { createInterface } = require("node:readline");
 const { on, once } = require("node:events");
 const { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } = require("node:fs");
+const { connect } = require("node:net");
 const { tmpdir } = require("node:os");
 const { basename, join } = require("node:path");
 
@@ -63,9 +64,10 @@ async function withNode(flags, work, variables = {}) {
     assert.ok(banner.stop, "the node has not started");
     const root = `/proc/${child.pid}/root${disc}`;
     const kill = () => child.kill("SIGKILL") && ended;
-    await work({ url: new URL("/", banner.http).href, resp: banner.resp, line: banner.line, disc: root, fillDisc: () => fillDisc(root), kill });
+    await work({ url: new URL("/", banner.http).href, resp: banner.resp, line: banner.line, disc: root, fillDisc: () => fillDisc(root), kill, signal: (name) => child.kill(name) });
   } finally {
     child.kill();
+    child.kill("SIGCONT");
     await ended;
     rmSync(disc, { recursive: true });
   }
@@ -106,6 +108,23 @@ async function api(url, path, body) {
 
 const command = (url, ...words) => api(url, "command", { words });
 
+/** Chooses a file for the page's upload button. */
+const choose = (page, name, buffer) => page.locator("input[type=file]").setInputFiles({ name, mimeType: "text/plain", buffer });
+
+/** Runs `work` while `action` is repeated every 50 ms. */
+async function repeating(action, work) {
+  const timer = setInterval(action, 50);
+  await work().finally(() => clearInterval(timer));
+}
+
+/** Runs `work` while a Redis client keeps sending a command. */
+async function withLoad(node, line, work) {
+  const client = connect(Number(node.resp.split(":").at(-1)), "127.0.0.1").resume();
+  await repeating(() => client.write(`${line}\r\n`), work).finally(() => client.destroy());
+}
+
+const headline = (page, hasText) => page.locator("h1", { hasText }).waitFor();
+
 async function open(page, url, name) {
   await page.goto(`${url}#/${name}`);
   await page.locator("h1", { hasText: PAGES[name] }).waitFor();
@@ -138,4 +157,7 @@ async function everyLook(page, name) {
   }
 }
 
-module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, everyLook, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode };
+module.exports = {
+  DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, choose, command, everyLook, headline, inLab, lab, logIn, newPage, open, picture, problem, redrawn,
+  repeating, row, step, withLoad, withNode,
+};

@@ -3,38 +3,34 @@
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
 const { appendFileSync, mkdtempSync, rmSync, writeFileSync } = require("node:fs");
-const { connect } = require("node:net");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
-const { alarm, api, button, command, everyLook, open, picture, row, step, withNode } = require("./console-driver.js");
+const { alarm, api, button, command, everyLook, headline, open, picture, repeating, row, step, withLoad, withNode } = require("./console-driver.js");
 
 const section = (page, title) => page.locator("section", { has: page.getByRole("heading", { name: title }) });
-const headline = (page, hasText) => page.locator("h1", { hasText }).waitFor();
 
-/** Runs `work` while `action` is repeated every 50 ms. */
-async function repeating(action, work) {
-  const timer = setInterval(action, 50);
-  await work().finally(() => clearInterval(timer));
-}
-
-/** Runs `work` while a Redis client keeps sending a command. */
-async function withLoad(node, line, work) {
-  const client = connect(Number(node.resp.split(":").at(-1)), "127.0.0.1").resume();
-  await repeating(() => client.write(`${line}\r\n`), work).finally(() => client.destroy());
-}
-
-async function oneWayCut(page, [n1, , n3]) {
-  step("A one-way cut between two other nodes is in the headline and in the graph.");
+async function oneWayCut(page, [n1, n2, n3]) {
+  step("A one-way cut is in the headline and in the graph, which is the same on every node.");
   await api(n3.url, "cut-off", { nodes: ["n2"], one_way: true });
-  await open(page, n1.url, "");
-  await page.locator(".topology li", { hasText: "n2 cannot reach n3, but n3 reaches n2" }).waitFor();
-  await page.locator(".link.one-way polygon").waitFor();
-  await page.locator(".link.cut text").first().waitFor();
-  await headline(page, /Degraded: n\d cannot reach/);
+  for (const { url } of [n1, n2, n3]) {
+    await open(page, url, "");
+    await page.locator(".topology ul", { hasText: /^n2 cannot reach n3, but n3 reaches n2$/ }).waitFor();
+    await page.locator(".link.one-way polygon").waitFor();
+    await page.locator(".topology .absent").waitFor({ state: "detached" });
+    await headline(page, /Degraded: n2 cannot reach/);
+  }
   await everyLook(page, "cut");
   await api(n3.url, "cut-off", { nodes: [] });
   // The machine that runs the test may be busy.
   await headline(page, /Healthy|starved of CPU/);
+}
+
+async function hitRate(page, [n1, n2]) {
+  step("The hit rate counts lookups, whatever else the nodes do.");
+  await command(n1.url, "SET", "present", "1");
+  await open(page, n1.url, "");
+  await withLoad(n1, `${"PING\r\n".repeat(200)}GET present`, () => withLoad(n2, Array(10).fill("GET absent").join("\r\n"),
+    () => page.locator(".cards > div", { hasText: /^Hit rate\s*(8|9|10)(\.\d+)? ?%/ }).waitFor()));
 }
 
 async function laggingReplica(page, [n1, , n3]) {
@@ -123,7 +119,7 @@ async function faults(page) {
   await withCluster(directory, async (nodes) => {
     await open(page, nodes[0].url, "");
     await page.getByText("The cluster can tolerate one node failure.").waitFor();
-    for (const steps of [oneWayCut, laggingReplica, hotKey, slowDisk, fillingDisk]) await steps(page, nodes);
+    for (const steps of [oneWayCut, hitRate, laggingReplica, hotKey, slowDisk, fillingDisk]) await steps(page, nodes);
   }).finally(() => rmSync(directory, { recursive: true }));
 }
 

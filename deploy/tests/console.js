@@ -6,8 +6,10 @@ const { gzipSync } = require("node:zlib");
 const { chromium } = require("playwright-core");
 const { wholeCluster } = require("./console-cluster.js");
 const { data } = require("./console-data.js");
+const { editor } = require("./console-editor.js");
 const { faults } = require("./console-faults.js");
 const { incident, restores } = require("./console-incidents.js");
+const { labTruth, nodeTruth } = require("./console-truth.js");
 const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode } = require("./console-driver.js");
 
 const { CHROMIUM = "/usr/bin/chromium", PARTS } = process.env;
@@ -193,6 +195,7 @@ const statusOf = (page, path, body) => page.evaluate(async ([path, body]) => {
 
 /** Users who are named after their roles and have the table orders alone, one without a role, and an alarm that always goes on. */
 const USERS = ["--password", PASSWORD, "--alarm", "many_processes=1:off", "--user", `guest:${PASSWORD}:rw:orders`,
+  "--user", `reader:${PASSWORD}:rw:db0`, "--role", "reader=viewer",
   ...["viewer", "operator", "admin"].flatMap((role) => ["--user", `${role}:${PASSWORD}:rw:orders`, "--role", `${role}=${role}`])];
 
 async function roles(page, { url }) {
@@ -218,9 +221,21 @@ async function roles(page, { url }) {
     const backUp = (origin) => page.request.post(`${url}api/v1/backups`, { headers: { origin, "x-mnemon-console": "1" }, data: { name: "first" } });
     for (const name of ["orders", "salaries"]) await typeCommand(page, url, `T.CREATE ${name} ATTRS id:int,name`);
     await typeCommand(page, url, `T.WRITE orders '{"id":1,"name":"Ada"}'`);
+    await typeCommand(page, url, "SET greeting secret");
     assert.equal((await backUp("http://elsewhere.invalid")).status(), 403);
     assert.equal((await backUp(new URL(url).origin)).status(), 202);
   });
+
+  step("The next user in the same tab does not get the commands of the last, and a viewer lists keys.");
+  await page.getByLabel("User").fill("reader");
+  await page.getByLabel("Password").fill(PASSWORD);
+  await button(page, "Log in").click();
+  await page.getByLabel("Command", { exact: true }).press("ArrowUp");
+  assert.equal(await page.getByLabel("Command", { exact: true }).inputValue(), "");
+  await page.goto(`${url}#/tables/db0`);
+  await row(page, /greeting\s*string\s*\d+ B/).waitFor();
+  await button(page, "Log out").click();
+  await button(page, "Log in").waitFor();
 
   for (const role of ["viewer", "operator", "admin"]) {
     await as(role, async () => {
@@ -385,6 +400,11 @@ async function main() {
         await withNode(["--line", "127.0.0.1:0", "--alarm", "queue=10:off"], (node) => fullMailbox(page, node));
         await withNode(USERS, (node) => roles(page, node));
       },
+      truth: async () => {
+        await withNode([], (node) => nodeTruth(page, node));
+        await withLab((cluster) => labTruth(page, cluster));
+      },
+      editor: () => withLab(({ url }) => editor(page, url)),
       faults: () => faults(page),
       restores: () => restores(page),
       incident: () => incident(page),

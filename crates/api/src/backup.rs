@@ -53,11 +53,14 @@ pub struct Uploaded {
 }
 
 /// `POST /api/v1/tables/NAME/import`
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Imported {
     /// Records that were written.
     pub records: u64,
     /// The number of written records that replaced an existing record.
     #[serde(default)]
     pub replaced: u64,
+    /// Doubts about a CSV file, such as a column that mixes numbers and text.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

@@ -75,6 +75,9 @@ pub struct Status {
     /// The placement of tables that do not set one, once the node knows it.
     #[serde(default)]
     pub default_copies: Option<String>,
+    /// The most detailed level that any module logs: `off`, `error`, `warn`, `info`, `debug` or `trace`.
+    #[serde(default)]
+    pub log_level: String,
     /// The long-running table changes on this node.
     #[serde(default)]
     pub changes: Vec<Change>,
@@ -397,6 +400,9 @@ pub struct Group {
     /// The partitions in `tables` that are waiting to be moved, each with its destination nodes.
     #[serde(default)]
     pub moving: std::collections::BTreeMap<String, Vec<String>>,
+    /// Whether the placements of the tables ask for only one copy, and that copy is not being moved.
+    #[serde(default)]
+    pub is_single_copy: bool,
 }
 
 impl Group {
@@ -419,8 +425,8 @@ impl Group {
     }
 }
 
-/// Whether the cluster and all its tables stay available if any one node fails. `mnemon check quorum` reports
-/// this.
+/// Whether the cluster and the tables of `groups` stay available if any one node fails. `mnemon check quorum` reports
+/// this for the tables that are meant to have several copies.
 #[must_use]
 pub fn tolerates_a_failure(nodes: &[Node], groups: &[Group]) -> bool {
     let voters = nodes.iter().filter(|node| node.role != "follower");

@@ -36,6 +36,22 @@ pub struct NodeToRestart {
     pub how: String,
     /// The command that restarts the node. Empty if it is unknown.
     pub command: String,
+    /// The number of rows that a restart erases, by table. They are only in the memory of this node.
+    #[serde(default)]
+    pub erased_rows: std::collections::BTreeMap<String, u64>,
+}
+
+impl NodeToRestart {
+    /// Names the rows that a restart erases, if there are any.
+    #[must_use]
+    pub fn loss(&self) -> Option<String> {
+        let describe = |(table, rows): (&String, &u64)| {
+            format!("{rows} {} of {table}", if *rows == 1 { "row" } else { "rows" })
+        };
+        let rows = Vec::from_iter(self.erased_rows.iter().map(describe)).join(", ");
+        (!rows.is_empty())
+            .then(|| format!("a restart of {} erases what only its memory holds: {rows}", self.name))
+    }
 }
 
 /// `POST /api/v1/rolling-restart/NAME`: records in the audit log that a node is about to be restarted. Fails

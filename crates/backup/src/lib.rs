@@ -65,7 +65,7 @@ pub use names::{SCHEDULED, moment_text};
 pub use offsite::Offsite;
 pub use pending::{PENDING_FILE, PendingRestore};
 pub use reader::{BackupReader, Part, RowBlock, Summary};
-pub use restore::{Mode, PlannedTable, Renaming, RestorePlan, Restored, RestoredTable, restore};
+pub use restore::{Mode, Obstacle, PlannedTable, Renaming, RestorePlan, Restored, RestoredTable, restore};
 pub use schedule::Schedule;
 pub use service::{BackupOptions, BackupPaths, Backups, open_file, open_file_with_key};
 pub use statistics::{BackupReport, BackupStatistics};

@@ -28,7 +28,7 @@ pub(crate) use checking::{check_caught_up, check_for_next_start};
 use homes::Homes;
 use plan::Partitions;
 pub use plan::{Mode, RestorePlan};
-pub use preview::PlannedTable;
+pub use preview::{Obstacle, PlannedTable};
 pub(crate) use preview::{count_rows, preview};
 pub use renaming::Renaming;
 

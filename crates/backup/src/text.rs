@@ -165,11 +165,23 @@ pub async fn import_reporting(
     options: impl Into<ImportOptions>,
     input: impl BufRead,
 ) -> Result<ImportReport, BackupError> {
-    let is_database = table.is_database();
-    let schema = schema_of(table);
-    let mut lines = records(options, &schema, is_database, input)?;
+    let (schema, mut report) = (schema_of(table), ImportReport::default());
+    let mut lines = records(options, &schema, table.is_database(), input)?;
+    write_lines(catalog, table, &mut lines, &mut report).await.map(|()| report)
+}
+
+/// Writes parsed records to a table, and counts them in `report`, which is thus also valid after an error.
+///
+/// # Errors
+/// As [`import_reporting`].
+pub async fn write_lines(
+    catalog: &Catalog,
+    table: &Table,
+    lines: &mut Lines<'_, impl BufRead>,
+    report: &mut ImportReport,
+) -> Result<(), BackupError> {
+    let schema = lines.schema;
     let (mut batch, mut bytes) = (Vec::<TextRecord>::new(), 0);
-    let mut report = ImportReport::default();
     loop {
         let next = lines.next();
         let (found, end) = match next {
@@ -180,15 +192,13 @@ pub async fn import_reporting(
         bytes += found.as_ref().map_or(0, |found| found.record.as_bytes().len());
         batch.extend(found);
         if batch.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES || end.is_some() && !batch.is_empty() {
-            report.replaced += write_unless_transformed(catalog, table, &schema, &batch).await?;
+            report.replaced += write_unless_transformed(catalog, table, schema, &batch).await?;
             report.records += batch.len() as u64;
             batch.clear();
             bytes = 0;
         }
-        match end {
-            Some(Err(cause)) => return Err(cause),
-            Some(Ok(())) => return Ok(report),
-            None => {}
+        if let Some(end) = end {
+            return end;
         }
     }
 }

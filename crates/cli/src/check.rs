@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Alarm, Alarms, ClusterReport, Group, Node, NodeReport, Nodes, Placement, Severity, tolerates_a_failure,
+    Alarm, Alarms, ClusterReport, Group, Node, NodeReport, Nodes, Placement, RollingRestart, Severity,
+    tolerates_a_failure,
 };
 
 use crate::error::CliError;
@@ -44,10 +45,20 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
     }
 }
 
-/// Returns whether the cluster and its tables can tolerate the failure of any one node, with an explanation.
+/// Returns whether the cluster and its tables can tolerate the failure of any one node, with an explanation. Data that
+/// is meant to be on only one node is named, but does not affect the result, because waiting would not make it safer.
 fn failure_tolerance(target: &Target) -> Result<(bool, String), CliError> {
     let (Nodes { nodes, .. }, Placement { groups }) =
         (target.read("/api/v1/nodes")?, target.read("/api/v1/placement")?);
+    let (single, groups): (Vec<Group>, _) = groups.into_iter().partition(|group| group.is_single_copy);
+    let (is_safe, mut text) = tolerance_of(target, nodes, groups)?;
+    text.extend(single.iter().map(describe_group_at_risk));
+    let RollingRestart { nodes, .. } = target.read("/api/v1/rolling-restart")?;
+    text.extend(nodes.iter().filter_map(|node| Some(printable(&node.loss()?) + "\n")));
+    Ok((is_safe, text))
+}
+
+fn tolerance_of(target: &Target, nodes: Vec<Node>, groups: Vec<Group>) -> Result<(bool, String), CliError> {
     let (has_spare_voter, mut text) = quorum(&nodes);
     if !tolerates_a_failure(&nodes, &groups) {
         if has_spare_voter {

@@ -61,7 +61,7 @@ pub(crate) struct Lab {
     #[arg(long)]
     strict: bool,
 
-    /// Opens the web console, which can also kill and start nodes; optionally on the given port.
+    /// Opens the web console, which can also kill, freeze and cut off nodes; optionally on the given port.
     #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "0")]
     console: Option<u16>,
 }
@@ -214,10 +214,12 @@ impl Cluster {
     }
 
     /// Publishes the state of the nodes to the console.
-    fn publish_state(&self) {
+    fn publish_state(&mut self) {
+        self.machines.iter_mut().for_each(Machine::reap);
         let seen = |machine: &Machine| NodeView {
             name: format!("n{}", machine.number),
             state: machine.state,
+            cut_off: machine.cut_off.clone(),
             http: machine.http_address(),
             pid: machine.pid(),
         };
@@ -226,6 +228,7 @@ impl Cluster {
 
     /// Runs a command and updates the console. Returns `false` if the lab should exit.
     fn run(&mut self, line: &str) -> Result<bool, CliError> {
+        self.publish_state();
         line.clone_into(&mut self.board.lock().busy);
         let ran = self.execute(line);
         self.publish_state();
@@ -355,6 +358,8 @@ impl Cluster {
             for number in here {
                 let machine = &mut self.machines[number - 1];
                 machine.cut_off.extend(there.iter().map(|other| format!("n{other}")));
+                machine.cut_off.sort();
+                machine.cut_off.dedup();
                 machine.send_cut_list()?;
             }
         }

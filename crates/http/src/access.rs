@@ -188,6 +188,9 @@ async fn audit_result(response: Response) -> (Response, String) {
 
 /// Middleware for every request, authenticated or not: reads the body and enforces the response deadline.
 pub(crate) async fn take(State(shared): State<Shared>, request: Request, next: Next) -> Response {
+    if guard::is_streamed(&request) {
+        return next.run(request).await;
+    }
     if let Err(refused) = guard::check_content(&request) {
         return refused.into_response();
     }

@@ -17,7 +17,7 @@ use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use mnemon_backup::{Backups, Job, JobState};
+use mnemon_backup::{Backups, Job, JobState, Restored};
 use mnemon_table::Catalog;
 use mnemon_table::diagnostics::AuditedChange;
 use parking_lot::Mutex;
@@ -169,10 +169,18 @@ impl AuditLog {
                 let result = job.error.unwrap_or_else(|| "ok".to_owned());
                 let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
                 let time_ms = entry.time_ms.saturating_add(took_ms);
-                return self.record(AuditEntry { result, time_ms, ..entry }).await;
+                let restored = job.result.and_then(|result| serde_json::from_value(result).ok());
+                let what = entry.what + &restored.map(listed).unwrap_or_default();
+                return self.record(AuditEntry { what, result, time_ms, ..entry }).await;
             }
         }
     }
+}
+
+/// The tables of a restore, as the end of a description. The empty ones come last, because a long text is truncated.
+fn listed(Restored { mut tables, .. }: Restored) -> String {
+    tables.sort_by_key(|table| table.rows == 0);
+    format!(" (tables: {})", Vec::from_iter(tables.into_iter().map(|table| table.name)).join(", "))
 }
 
 /// The text that the audit log records for a request. It is derived from the path, and the handler can replace it.

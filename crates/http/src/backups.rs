@@ -1,4 +1,4 @@
-//! HTTP handlers that create, list, verify and restore backups, and export and import tables as text.
+//! HTTP handlers that create, list, verify and restore backups, and export tables as text.
 //!
 //! Invariants:
 //!
@@ -17,9 +17,9 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use mnemon_backup::text::{Export, TextFormat, TextOptions, import_reporting};
+use mnemon_backup::text::{Export, TextFormat, TextOptions};
 use mnemon_backup::{BackupError, Task};
-use mnemon_table::{TableError, check_whole};
+use mnemon_table::TableError;
 use serde::de::DeserializeOwned;
 
 use crate::access::Caller;
@@ -196,34 +196,6 @@ pub(crate) async fn export_table(
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-/// `POST /api/v1/tables/NAME/import`: JSON lines.
-pub(crate) async fn import_table(
-    State(shared): State<Shared>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Response {
-    if let Err(refused) = caller.check_write(&*shared.node, &name) {
-        return refused.into_response();
-    }
-    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
-        return refusal(&cause.into());
-    }
-    // Refresh the schema, which other nodes may have changed. An error is ignored here, because the next
-    // access to the table reports it.
-    drop(shared.node.catalog().open(&name).await);
-    let table = match check_whole(&name).and_then(|()| shared.node.catalog().get(&name)) {
-        Ok(table) => table,
-        Err(cause) => return refusal(&cause.into()),
-    };
-    match import_reporting(shared.node.catalog(), &table, TextFormat::Jsonl, &body[..]).await {
-        Ok(report) => {
-            json(StatusCode::OK, &api::Imported { records: report.records, replaced: report.replaced })
-        }
-        Err(cause) => refusal(&cause),
-    }
-}
-
 fn options_of(query: &str) -> Result<TextOptions, BackupError> {
     let mut options = TextOptions::default();
     for word in query.split('&').filter(|word| !word.is_empty()) {
@@ -270,6 +242,11 @@ pub(crate) fn bad_body(cause: &serde_json::Error) -> Response {
 
 /// Converts a backup error to a response.
 pub(crate) fn refusal(cause: &BackupError) -> Response {
+    refusal_with(cause, cause.to_string())
+}
+
+/// Like [`refusal`], with another message.
+pub(crate) fn refusal_with(cause: &BackupError, message: String) -> Response {
     let status = match cause {
         BackupError::Missing(_) | BackupError::Table(TableError::NoTable(_)) => StatusCode::NOT_FOUND,
         BackupError::Busy(_) | BackupError::Exists(_) => StatusCode::CONFLICT,
@@ -278,7 +255,7 @@ pub(crate) fn refusal(cause: &BackupError) -> Response {
         BackupError::Table(cause) if cause.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
-    fail(status, cause.word(), cause.to_string())
+    fail(status, cause.word(), message)
 }
 
 fn fail(status: StatusCode, error: &str, message: String) -> Response {

@@ -10,7 +10,7 @@ use mnemon_table::LocalKeys;
 use crate::backups::{bad_body, parsed, refusal};
 use crate::monitored_node::no_cluster;
 use crate::route::{Shared, json};
-use crate::{Caller, api, peers};
+use crate::{Caller, api, peers, show};
 
 /// `GET /api/v1/nodes`
 pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
@@ -25,8 +25,7 @@ pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
 
 /// `GET /api/v1/cluster`
 pub(crate) async fn report(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
-    let answers = peers::ask_reachable(&shared.node, "status?").await.into_iter();
-    let nodes = answers.map(|(name, status): (_, api::Status)| {
+    let nodes = peers::statuses(&shared.node).await.into_iter().map(|(name, status)| {
         let status = caller.rights(&*shared.node).limit_status(status);
         let api::Status { version, unreachable, failures, changes, .. } = status.clone();
         api::NodeReport { name, version, unreachable, failures, changes, status }
@@ -92,6 +91,9 @@ pub(crate) async fn placement(
     let mut groups = shared.node.probed_placement().await;
     let rights = caller.rights(&*shared.node);
     for group in &mut groups {
+        group.is_single_copy = group.holders().len() == 1
+            && group.sources.is_empty()
+            && group.tables.iter().all(|table| show::wants_one_copy(shared.node.catalog(), table));
         group.tables.retain(|table| rights.reads(table));
         group.partitions.retain(|partition| rights.reads(partition));
         group.moving.retain(|table, _| rights.reads(table));

@@ -11,7 +11,7 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use mnemon_table::Catalog;
-use mnemon_table::schema::Consistency;
+use mnemon_table::schema::{Consistency, Storage};
 use serde::{Deserialize, Serialize};
 
 use crate::access::Caller;
@@ -175,6 +175,23 @@ impl Reports {
         tables.retain(|table| node.may_read(&caller.user, &table.summary.name));
         tables.sort_by(|one, other| one.summary.name.cmp(&other.summary.name));
         tables
+    }
+
+    /// The rows that a graceful restart of a node erases, by table. A node hands over its strong partitions.
+    pub(crate) fn erased_by_restart(&self, catalog: &Catalog, node: &str) -> BTreeMap<String, u64> {
+        let local = self.local.iter().filter(|(from, _)| from == node).map(|(_, copy)| copy);
+        let only_here = self.shared.iter().filter(|(part, _)| self.nodes_of(part) == [node]);
+        let mut erased = BTreeMap::<String, u64>::new();
+        for CopyReport { summary, storage, .. } in local.chain(only_here.filter_map(|(_, of)| of.get(node))) {
+            let whole = catalog.directory().whole_of(&summary.name);
+            let partitions = whole.and_then(|whole| show::partitions(catalog, whole));
+            let is_handed_over = self.members.len() > 1
+                && partitions.is_some_and(|of| of.partition_layout.consistency == Consistency::Strong);
+            if summary.rows > 0 && *storage == Storage::Ram.to_string() && !is_handed_over {
+                *erased.entry(whole.unwrap_or(&summary.name).to_owned()).or_default() += summary.rows;
+            }
+        }
+        erased
     }
 
     fn replica_set(&self, name: String) -> api::ReplicaSet {

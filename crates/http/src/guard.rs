@@ -48,14 +48,23 @@ pub(crate) const TOO_LONG: Refused = Refused {
 pub(crate) fn check_shape(request: &axum::extract::Request) -> Result<(), Refused> {
     let most_allowed = match *request.method() {
         Method::GET | Method::HEAD => BODY_MAX,
+        Method::POST if is_streamed(request) => u64::MAX,
         Method::POST => BODY_BYTES_MAX as u64,
         _ => return Err(BAD_METHOD),
     };
     if request.body().size_hint().lower() > most_allowed { Err(TOO_LONG) } else { Ok(()) }
 }
 
-/// The media type of backup files.
+/// The media type of uploaded files.
 pub(crate) const BINARY: &str = "application/octet-stream";
+
+/// Whether the request imports a file, which the handler reads as it arrives, without a limit on its size or time.
+pub(crate) fn is_streamed(request: &axum::extract::Request) -> bool {
+    let path = request.uri().path().strip_prefix("/api/v1/tables/");
+    *request.method() == Method::POST
+        && path.is_some_and(|path| path.ends_with("/import"))
+        && request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == BINARY)
+}
 
 /// CSRF protection: checks that a mutating request has the JSON content type, or [`BINARY`] for an upload. A web
 /// page can send these cross-site only with CORS approval, which this server never gives.

@@ -52,6 +52,7 @@ mod fetch;
 mod guard;
 mod health;
 mod history;
+mod import;
 mod journal;
 mod live;
 mod logs;

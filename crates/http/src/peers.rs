@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::api::{ErrorCode, Failure, MissingNode};
+use crate::api::{ErrorCode, Failure, MissingNode, Node, Status};
 use crate::history::History;
 use crate::monitored_node::MonitoredNode;
 use crate::route::{Shared, json};
@@ -34,6 +34,7 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
             return processes::answer_one(&*node, about, word == "process-state").await;
         }
         "end-process" => return processes::answer_end(&*node, about).await,
+        "status-of" => return node.ask_node(about.to_owned(), "status?".to_owned()).await,
         "leave" => return moves::answer_leave(node, about).await,
         "cancel-change" => return changes::answer_cancel(&*node, about).await,
         _ => {}
@@ -58,6 +59,25 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
         let message = "the request failed; see the node's log for the cause".to_owned();
         Err(Failure::new(ErrorCode::Internal, message))
     })
+}
+
+/// The status of each node that this one reaches, directly or through another, sorted by node name.
+pub(crate) async fn statuses(node: &Arc<dyn MonitoredNode>) -> Vec<(String, Status)> {
+    let mut all: Vec<(String, Status)> = ask_reachable(node, "status?").await;
+    let mut relayed = JoinSet::new();
+    for Node { name, .. } in node.nodes().into_iter().filter(|of| !of.is_this && of.state != "up") {
+        let Some((via, _)) = all.iter().find(|(_, status)| !status.unreachable.contains(&name)) else {
+            continue;
+        };
+        let (node, via) = (node.clone(), via.clone());
+        relayed.spawn(async move {
+            let asked = ask_all(&node, vec![via], |_| format!("status-of?{name}")).await.pop()?;
+            parse::<Status>(&asked.answer.ok()?).ok().map(|status| (name, status))
+        });
+    }
+    all.extend(relayed.join_all().await.into_iter().flatten());
+    all.sort_by(|one, other| one.0.cmp(&other.0));
+    all
 }
 
 /// Sends a query to the named node.

@@ -5,13 +5,16 @@
 //! command to run where. It is stateless: a node counts as restarted if it started after the rolling restart
 //! began.
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use crate::access::Caller;
 use crate::api::{ErrorCode, Failure, Group, Node, NodeToRestart, RestartNode, RollingRestart, Status};
 use crate::backups::{bad_body, parsed};
+use crate::cluster_tables::Reports;
 use crate::guard::Refused;
 use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, NodeReply};
@@ -21,9 +24,15 @@ use crate::route::{Shared, json};
 const LAG_MAX: u64 = 10_000;
 /// The maximum number of table names listed in a warning about an unsafe restart.
 const LISTED_MAX: usize = 8;
+/// Stands for the tables that the caller may not read.
+const HIDDEN: &str = "other users' tables";
 
 /// `GET /api/v1/rolling-restart?since=TIME`
-pub(crate) async fn guide(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn guide(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
     let query = query.unwrap_or_default();
     let since = match query.split_once('=') {
         None if query.is_empty() => Ok(None),
@@ -36,21 +45,25 @@ pub(crate) async fn guide(State(shared): State<Shared>, RawQuery(query): RawQuer
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();
     };
-    json(StatusCode::OK, &plan(&shared, since_ms).await)
+    json(StatusCode::OK, &plan(&shared, &caller, since_ms).await.0)
 }
 
 /// `POST /api/v1/rolling-restart/NAME`
-pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<String>, body: Bytes) -> Response {
+pub(crate) async fn restart(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Response {
     let wanted: RestartNode = match parsed(&body) {
         Ok(wanted) => wanted,
         Err(cause) => return bad_body(&cause),
     };
-    let plan = plan(&shared, None).await;
+    let (plan, groups) = plan(&shared, &caller, None).await;
     let Some(node) = plan.nodes.iter().find(|node| node.name == name) else {
         let message = format!("there is no node {name:?}; GET /api/v1/nodes lists the nodes");
         return json(StatusCode::NOT_FOUND, &Failure::new(ErrorCode::NoNode, message));
     };
-    let groups = shared.node.probed_placement().await;
     let risks = risks(&plan.nodes, &groups, lag(&shared), &name);
     if !wanted.anyway && !risks.is_empty() {
         let message =
@@ -64,21 +77,36 @@ fn lag(shared: &Shared) -> u64 {
     shared.node.load().replication_lag.unwrap_or(0)
 }
 
-async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
+/// The plan, and the groups that it considers. Tables that the caller may not read are not named.
+async fn plan(shared: &Shared, caller: &Caller, since_ms: Option<u64>) -> (RollingRestart, Vec<Group>) {
     let node = &shared.node;
     let members = members(&**node);
     let names = members.iter().map(|member| member.name.clone()).collect();
     // Read the time before querying the nodes. Otherwise a slow reply could make a node appear to have
     // started after the rolling restart began.
     let now_ms = node.catalog().now_ms();
-    let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
+    let (answers, tables, mut groups) = tokio::join!(
+        peers::ask_all(node, names, |_| "status?".to_owned()),
+        Reports::gather(node, ""),
+        node.probed_placement()
+    );
+    let rights = caller.rights(&**node);
+    let shown = |table: &str| if rights.reads(table) { table.to_owned() } else { HIDDEN.to_owned() };
+    for group in &mut groups {
+        group.tables = group.tables.iter().map(|table| shown(table)).collect();
+        group.tables.dedup();
+    }
     // Without a start time, no node counts as restarted.
     let passed_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
     let mut nodes: Vec<NodeToRestart> = members
         .into_iter()
         .map(|member| {
             let asked = answers.iter().find(|asked| asked.node == member.name);
-            describe(member, asked, passed_ms)
+            let mut of = describe(member, asked, passed_ms);
+            for (table, rows) in tables.erased_by_restart(node.catalog(), &of.name) {
+                *of.erased_rows.entry(shown(&table)).or_default() += rows;
+            }
+            of
         })
         .collect();
     // The leader goes last, so that leadership changes only once. The queried node goes just before it, so
@@ -87,9 +115,8 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     // A node that is down comes next, whatever stopped it, so that no second node is restarted meanwhile.
     let away = nodes.iter().find(|of| of.version.is_none());
     let next = away.or_else(|| nodes.iter().find(|of| !of.is_restarted)).map(|of| of.name.clone());
-    let groups = node.probed_placement().await;
     let risks = next.as_deref().map(|next| risks(&nodes, &groups, lag(shared), next));
-    RollingRestart { now_ms, nodes, next, risks: risks.unwrap_or_default() }
+    (RollingRestart { now_ms, nodes, next, risks: risks.unwrap_or_default() }, groups)
 }
 
 /// The nodes of the cluster, or just this node if it is not in a cluster.
@@ -152,7 +179,11 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
     }
     let only =
         groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.spare().unwrap_or(0) == 0);
-    let tables: Vec<&str> = only.flat_map(|group| &group.tables).map(String::as_str).collect();
+    let restarted = nodes.iter().find(|of| of.name == name);
+    risks.extend(restarted.and_then(NodeToRestart::loss));
+    let returns = |table: &&String| restarted.is_none_or(|of| !of.erased_rows.contains_key(*table));
+    let tables: Vec<&str> =
+        only.flat_map(|group| &group.tables).filter(returns).map(String::as_str).collect();
     if !tables.is_empty() {
         let more = tables.len().saturating_sub(LISTED_MAX);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
@@ -217,6 +248,19 @@ mod tests {
             risks_of("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"),
             "{:?}",
             risks_of("n2")
+        );
+    }
+
+    #[test]
+    fn erased_rows_are_not_called_unavailable() {
+        let (mut nodes, on_n3) = (nodes(&[None; 3]), vec!["n3".to_owned()]);
+        nodes[2].erased_rows = [("carts".to_owned(), 2), ("tokens".to_owned(), 1)].into();
+        let tables = vec!["carts".to_owned()];
+        let groups = [Group { tables, nodes: on_n3.clone(), up: on_n3, needed: 1, ..Group::default() }];
+        assert!(risks(&nodes, &groups, 0, "n2").is_empty());
+        assert_eq!(
+            risks(&nodes, &groups, 0, "n3"),
+            ["a restart of n3 erases what only its memory holds: 2 rows of carts, 1 row of tokens"]
         );
     }
 

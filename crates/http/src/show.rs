@@ -46,6 +46,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         heard: unreachable.iter().filter(|of| of.is_heard).map(|of| of.name.clone()).collect(),
         unreachable: unreachable.into_iter().map(|of| of.name).collect(),
         default_copies: catalog.default_copies().get().as_ref().map(ToString::to_string),
+        log_level: tracing::level_filters::LevelFilter::current().to_string(),
         changes: crate::changes::shown(catalog),
         protected: node.is_protected(),
         resp: node.resp_address(),
@@ -142,6 +143,17 @@ pub(crate) fn table(catalog: &Catalog, name: &str) -> Option<api::Table> {
 pub(crate) fn partitions(catalog: &Catalog, name: &str) -> Option<Arc<Partitioned>> {
     database_number(name)
         .map_or_else(|| catalog.directory().partitioned_table(name), |number| catalog.partitioned(number))
+}
+
+/// Whether the placement of a table, or of the table that a partition belongs to, asks for only one copy.
+pub(crate) fn wants_one_copy(catalog: &Catalog, name: &str) -> bool {
+    if let Some(whole) = catalog.directory().whole_of(name) {
+        return partitions(catalog, whole).is_some_and(|of| of.partition_layout.copies == 1);
+    }
+    catalog.get(name).is_ok_and(|table| match table.schema().placement() {
+        mnemon_table::schema::Placement::Count(copies) => *copies == 1,
+        other => other.named_nodes().is_some_and(|nodes| nodes.len() == 1),
+    })
 }
 
 pub(crate) fn is_writable(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> bool {

@@ -56,7 +56,7 @@ impl TextRecord {
 
 /// An iterator over the records of a text. It ends after the first error.
 pub struct Lines<'s, R> {
-    schema: &'s Schema,
+    pub(super) schema: &'s Schema,
     is_database: bool,
     form: Form<R>,
     done: bool,

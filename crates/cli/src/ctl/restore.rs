@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use mnemon::{Clock as _, SystemClock};
 use mnemon_backup::{
-    BackupReport, Mode, NewBackup, PlannedTable, Renaming, RestorePlan, Restored, moment_text, table_of_label,
+    BackupReport, Mode, NewBackup, Obstacle, PlannedTable, Renaming, RestorePlan, Restored, moment_text,
+    table_of_label,
 };
 use mnemon_http::api::{Imported, Restore};
 use mnemon_table::database_number;
@@ -110,9 +111,10 @@ impl RestoreArgs {
         let planned: Vec<PlannedTable> = done(target, &path_of(name, "plan"), &request)?;
         if self.dry_run {
             show(*output, &planned, |planned| format_plan(planned));
-            return Ok(());
+            return check_possible(&planned);
         }
         note(&format!("the plan:\n{}", format_plan(&planned)));
+        check_possible(&planned)?;
         // An empty table may have rows by the next start.
         if self.at_next_start || planned.iter().any(overwrites_rows) {
             self.confirm()?;
@@ -167,6 +169,26 @@ impl RestoreArgs {
         let rows: u64 = restored.tables.iter().map(|table| table.rows).sum();
         show(self.options.output, &restored, |_| format!("restored {table} as {new_name}; rows: {rows}\n"));
         Ok(())
+    }
+}
+
+/// Fails if the plan has obstacles, and names the remedy for each.
+fn check_possible(planned: &[PlannedTable]) -> Result<(), CliError> {
+    let line = |PlannedTable { name, obstacle, .. }: &PlannedTable| {
+        let (cause, remedy) = match obstacle.as_ref()? {
+            Obstacle::Misfit { cause } => (
+                format!("the backup's records do not fit: {cause}"),
+                format!("restore it in mode recreate with --table {name}=recreate"),
+            ),
+            Obstacle::Protected => {
+                ("it is protected".to_owned(), "remove the protection with T.PROTECT".to_owned())
+            }
+        };
+        Some(format!("\n  {name}: {cause}; {remedy}, or pass --table {name}=skip"))
+    };
+    match String::from_iter(planned.iter().filter_map(line)).as_str() {
+        "" => Ok(()),
+        lines => Err(CliError::Refused(format!("nothing was restored, because of these tables:{lines}"))),
     }
 }
 

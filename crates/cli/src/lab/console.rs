@@ -1,14 +1,13 @@
 //! The lab's console: a fixed address that works whichever nodes are running.
 //!
-//! It proxies requests to a running node, which authorizes them. It handles process control itself: listing,
-//! killing, starting and restarting nodes. Invariants: it listens on loopback only, and pages from other
+//! It proxies requests to a running node, which authorizes them. It lists, kills, starts, freezes and cuts off
+//! the nodes itself. Invariants: it listens on loopback only, and pages from other
 //! origins cannot control the nodes.
 
 use std::convert::Infallible;
 use std::io::{self, IsTerminal as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -29,8 +28,6 @@ use crate::error::CliError;
 
 /// The maximum size of a request body that no node receives, in bytes.
 const BODY_MAX: usize = 64 << 10;
-/// The timeout for a node to start its response.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The path prefix that the lab handles itself.
 const LAB_PATH: &str = "/api/v1/lab";
 
@@ -46,6 +43,7 @@ pub(super) struct ConsoleState {
 pub(super) struct NodeView {
     pub(super) name: String,
     pub(super) state: State,
+    pub(super) cut_off: Vec<String>,
     pub(super) http: Option<SocketAddr>,
     pub(super) pid: Option<u32>,
 }
@@ -106,12 +104,9 @@ impl Console {
         let path = request.uri().path();
         let is_for_lab = path == LAB_PATH || path.starts_with("/api/v1/lab/");
         if !is_for_lab && let Some(node) = self.connect_to_node().await {
-            let cause = match tokio::time::timeout(TIMEOUT, forward(request, node)).await {
-                Ok(Ok(response)) => return response,
-                Ok(Err(cause)) => cause.to_string(),
-                Err(elapsed) => elapsed.to_string(),
-            };
-            return refusal(StatusCode::BAD_GATEWAY, "NONODE", &format!("the node did not respond: {cause}"));
+            return forward(request, node).await.unwrap_or_else(|cause| {
+                refusal(StatusCode::BAD_GATEWAY, "NONODE", &format!("the node did not respond: {cause}"))
+            });
         }
         let (head, body) = request.into_parts();
         // Closing with unread data would reset the connection.
@@ -130,39 +125,67 @@ impl Console {
         }
     }
 
+    /// Connects to the first node that accepts. Those that are cut off from the fewest others know the most.
     async fn connect_to_node(&self) -> Option<TcpStream> {
-        let address = self.board.lock().nodes.iter().find(|node| node.state == State::Running)?.http?;
-        TcpStream::connect(address).await.ok()
+        let running =
+            |node: &NodeView| Some((node.cut_off.len(), node.http.filter(|_| node.state == State::Running)?));
+        let mut nodes = Vec::from_iter(self.board.lock().nodes.iter().filter_map(running));
+        nodes.sort_by_key(|(cuts, _)| *cuts);
+        TcpStream::connect(&Vec::from_iter(nodes.into_iter().map(|(_, address)| address))[..]).await.ok()
     }
 
-    /// `GET /api/v1/lab`, and `POST /api/v1/lab/nodes/NAME/kill`, `start` or `restart`.
+    /// `GET /api/v1/lab`, `POST /api/v1/lab/heal` and `POST /api/v1/lab/nodes/NAME/VERB`.
     fn control(&self, head: &Parts) -> Response {
         if !is_same_origin(&head.headers) {
             return refusal(StatusCode::FORBIDDEN, "NOPERM", "only this lab's console may send this request");
         }
         let (method, path) = (head.method.as_str(), head.uri.path());
+        let Some(cluster) = self.cluster.upgrade() else {
+            return refusal(StatusCode::SERVICE_UNAVAILABLE, "NONODE", "the lab has stopped");
+        };
         if (method, path) == ("GET", LAB_PATH) {
+            // A command that is running publishes the state when it ends.
+            if let Some(mut cluster) = cluster.try_lock() {
+                cluster.publish_state();
+            }
             let board = self.board.lock();
-            let nodes =
-                board.nodes.iter().map(|node| json!({ "name": node.name, "state": node.state.to_string() }));
+            let nodes = board.nodes.iter().map(
+                |node| json!({ "name": node.name, "state": node.state.to_string(), "cut_off": node.cut_off }),
+            );
             return json_response(
                 StatusCode::OK,
                 &json!({ "nodes": nodes.collect::<Vec<_>>(), "busy": board.busy }),
             );
         }
         let words: Vec<&str> = path.split('/').skip(4).collect();
-        let (&["nodes", name, verb @ ("kill" | "start" | "restart")], "POST", Some(cluster)) =
-            (&words[..], method, self.cluster.upgrade())
-        else {
-            let message = "unknown path; the lab can only list, kill, start and restart nodes";
+        let mut cluster = cluster.lock();
+        let Some(lines) = self.commands(&words).filter(|_| method == "POST") else {
+            let message = "unknown path; the lab can kill, start, restart, freeze, thaw and cut off nodes, and heal cuts";
             return refusal(StatusCode::NOT_FOUND, "NOPATH", message);
         };
-        let run = |verb: &str| cluster.lock().run(&format!("{verb} {name}"));
-        let done = if verb == "restart" { run("stop").and_then(|_| run("start")) } else { run(verb) };
-        match done {
-            Ok(_) => json_response(StatusCode::OK, &json!({ "name": name })),
+        match lines.iter().try_for_each(|line| cluster.run(line).map(drop)) {
+            Ok(()) => json_response(StatusCode::OK, &json!({ "name": words.get(1) })),
             Err(cause) => refusal(StatusCode::CONFLICT, "REFUSED", &cause.to_string()),
         }
+    }
+
+    /// The lab's commands for the segments of a path.
+    fn commands(&self, words: &[&str]) -> Option<Vec<String>> {
+        let nodes = &self.board.lock().nodes;
+        Some(match *words {
+            ["heal"] => vec!["heal".to_owned()],
+            ["nodes", name, verb @ ("kill" | "start" | "freeze" | "thaw")] => vec![format!("{verb} {name}")],
+            ["nodes", name, "restart"] => {
+                let has_process = nodes.iter().any(|node| node.name == name && node.pid.is_some());
+                let stop = has_process.then(|| format!("stop {name}"));
+                stop.into_iter().chain([format!("start {name}")]).collect()
+            }
+            ["nodes", name, "cut"] => {
+                let others = nodes.iter().map(|node| node.name.as_str()).filter(|other| *other != name);
+                vec![format!("cut {name} | {}", Vec::from_iter(others).join(","))]
+            }
+            _ => return None,
+        })
     }
 }
 

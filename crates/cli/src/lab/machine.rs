@@ -25,6 +25,8 @@ pub(super) enum State {
     Killed,
     Stopped,
     Frozen,
+    /// The process has ended by itself, as after its removal from the cluster.
+    Exited,
 }
 
 impl fmt::Display for State {
@@ -34,6 +36,7 @@ impl fmt::Display for State {
             Self::Killed => "killed",
             Self::Stopped => "stopped",
             Self::Frozen => "frozen",
+            Self::Exited => "exited",
         })
     }
 }
@@ -182,6 +185,9 @@ impl Machine {
 
     pub(super) fn stop(&mut self) -> Result<(), CliError> {
         self.signal("TERM")?;
+        if self.state == State::Frozen {
+            self.signal("CONT")?;
+        }
         self.wait_for_exit()?;
         self.state = State::Stopped;
         Ok(())
@@ -203,7 +209,15 @@ impl Machine {
     pub(super) fn thaw(&mut self) -> Result<(), CliError> {
         self.signal("CONT")?;
         self.state = State::Running;
-        Ok(())
+        // The network may have been cut or healed meanwhile.
+        self.send_cut_list()
+    }
+
+    /// Notices if the process has ended by itself.
+    pub(super) fn reap(&mut self) {
+        if self.process.take_if(|process| matches!(process.try_wait(), Ok(Some(_)))).is_some() {
+            self.state = State::Exited;
+        }
     }
 
     fn signal(&mut self, name: &str) -> Result<(), CliError> {

@@ -5,7 +5,14 @@ import { ask, button, el, fill, may, seconds, session, table, watch } from "./pa
 
 const TABLES_MAX = 20;
 const colour = { warning: "warn", critical: "bad" };
-const named = (alarm) => [alarm.name.replaceAll(/[_-]/g, " "), alarm.subject || (alarm.node && `on ${alarm.node}`)].filter(Boolean).join(" ");
+/** The subjects of these alarms are internal identifiers. Their texts name the tables and nodes. */
+const WITHOUT_SUBJECT = ["data_lost", "damaged_replica", "replica_replaced"];
+
+/** The title of an alarm. */
+export function named({ name, subject, node }) {
+  const about = !WITHOUT_SUBJECT.includes(name) && (subject || (node && `on ${node}`));
+  return [name.replaceAll(/[_-]/g, " "), about].filter(Boolean).join(" ");
+}
 
 /** The actions that an operator can take on an active alarm. */
 function actions(alarm, refresh) {

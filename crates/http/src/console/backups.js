@@ -46,7 +46,7 @@ export async function backups(place) {
       await refresh();
     };
     const restore = (backup) => async () => {
-      const planned = await plannedTables(backup, (plan) => run(backup, "plan", { plan }));
+      const planned = await plannedTables((plan) => run(backup, "plan", { plan }));
       told.textContent = "";
       const choice = await chooseTables(backup, planned);
       if (!choice) return;

@@ -1,6 +1,7 @@
 // The console's frame: routing, login and connection errors.
 
 import { Refused, ask, el, may, news, session } from "./page.js";
+import { showError } from "./dialog.js";
 import { lab } from "./lab.js";
 import { overview } from "./overview.js";
 import { alarms } from "./alarms.js";
@@ -21,17 +22,29 @@ import { trace } from "./trace.js";
 
 const pages = { "": overview, alarms, tables, metrics, clients, processes, backups, commands, logs, audit, restart, recovery, help, nodes, performance, servers, trace };
 const EVERY_MS = 2000;
+/** A page that has not been confirmed for this long is marked as stale. */
+const STALE_MS = 4000;
 
 const main = document.getElementById("main");
 const trouble = document.getElementById("trouble");
 const logout = document.getElementById("logout");
 const user = document.getElementById("user");
 
-let shown = 0;
+let shown = 0, confirmedAt, staleness;
 
-function complain(text) {
-  trouble.hidden = !text;
-  trouble.textContent = text ?? "";
+/** Marks the page as stale. */
+function complain(cause) {
+  trouble.hidden = false;
+  trouble.textContent = confirmedAt ? `${cause} The data on this page is stale: it is from ${confirmedAt.toLocaleTimeString()}.` : cause;
+  main.classList.add("stale");
+}
+
+/** Records that the page is current. */
+function markCurrent() {
+  [confirmedAt, trouble.hidden] = [new Date(), true];
+  main.classList.remove("stale");
+  clearTimeout(staleness);
+  staleness = setTimeout(complain, STALE_MS, "This node does not reply.");
 }
 
 /** Fetches the session and shows the logged-in user. */
@@ -41,11 +54,6 @@ async function meet() {
   user.textContent = session.protected ? `${session.user} (${session.role})` : "";
   logout.hidden = !session.protected;
   document.querySelector('header a[href="#/trace"]').hidden = !may("admin");
-}
-
-function part() {
-  session.user = user.textContent = "";
-  logout.hidden = true;
 }
 
 /** Shows the page named by the URL and refreshes it while it is displayed. */
@@ -68,18 +76,22 @@ async function show() {
         main.replaceChildren(place);
         scrollTo(0, 0);
       }
-      complain();
+      markCurrent();
     } catch (failed) {
       if (turn !== shown) return;
-      if (failed instanceof Refused && failed.status === 401) return login();
-      complain(failed instanceof Refused ? failed.message : "This node cannot be reached. Retrying.");
+      clearTimeout(staleness);
+      if (failed instanceof Refused && failed.status === 401) return session.user ? location.reload() : login();
+      complain(failed.message.replace(/\.?$/, "."));
+      await news(EVERY_MS, () => {});
+      continue;
     }
-    await news(EVERY_MS);
+    await news(EVERY_MS, markCurrent);
   }
 }
 
 function login() {
-  part();
+  trouble.hidden = true;
+  main.classList.remove("stale");
   const told = el("p", { class: "bad", role: "alert" });
   const name = el("input", { name: "user", value: "default", autocomplete: "username", "aria-label": "User" });
   const password = el("input", { name: "password", type: "password", autocomplete: "current-password", placeholder: "Password", "aria-label": "Password", required: true });
@@ -96,11 +108,8 @@ function login() {
   password.focus();
 }
 
-logout.addEventListener("click", async () => {
-  await ask("logout", {}).catch(() => {});
-  shown++;
-  login();
-});
+// A reload also discards all that the scripts remember of the session, such as its commands.
+logout.addEventListener("click", () => ask("logout", {}).then(() => location.reload(), (failed) => showError(failed.message)));
 
 async function start() {
   ask("status").then((status) => {

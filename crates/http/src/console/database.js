@@ -1,7 +1,7 @@
 // The keys of a numbered database, with their types, sizes and values.
 
 import { confirmed } from "./dialog.js";
-import { button, bytes, command, el, fill, seconds, table, text } from "./page.js";
+import { button, bytes, command, el, fill, progress, seconds, table, text } from "./page.js";
 import { elements } from "./values.js";
 
 const PAGE = 25;
@@ -11,6 +11,8 @@ export function database(place, writable) {
   const onKey = (key) => (verb, ...words) => run(verb, key, ...words);
   const pattern = el("input", { class: "wide mono", placeholder: "a pattern: user:*", "aria-label": "Key pattern" });
   const [found, shown, told] = [el("div"), el("div"), el("span", { class: "bad", role: "alert" })];
+  const searching = el("span");
+  const load = () => progress(searching, "Searching", next());
   // `cursor` is null once the scan has ended. `rows` describes the keys that are shown.
   let [cursor, keys, rows, turn] = ["0", [], [], 0];
   const describe = async (key) => [key, ...(typeof key === "string" ? await Promise.all([run("TYPE", key), run("MEMORY", "USAGE", key), run("PTTL", key)]) : [])];
@@ -31,11 +33,11 @@ export function database(place, writable) {
     const link = ([key]) => button(text(key), () => open(key).then(() => shown.scrollIntoView({ block: "nearest" })), { class: "mono" });
     fill(found, table([
       ["Key", link], ["Type", ([, type]) => type], ["Size", ([, , size]) => bytes(size), true], ["Time to live", ([, , , ttl]) => (ttl >= 0 ? seconds(ttl / 1000) : "–"), true],
-    ], rows, "No keys match."), rows.length < keys.length && button("More", next));
+    ], rows, "No keys match."), rows.length < keys.length && button("More", load));
   };
   const search = async () => {
     [cursor, keys, rows, turn, told.textContent] = ["0", [], [], turn + 1, ""];
-    try { await next(); } catch (failed) { told.textContent = failed.message; }
+    try { await load(); } catch (failed) { told.textContent = failed.message; }
   };
 
   const open = async (key) => {
@@ -72,13 +74,24 @@ export function database(place, writable) {
 
   const fields = async (key) => {
     const [field, value] = ["Field", "Value"].map((name) => el("input", { class: "wide mono", placeholder: name, "aria-label": name }));
-    const write = button("Set", async () => { await run("HSET", key, field.value, value.value); await open(key); }, { class: "main" });
-    const remove = ([name]) => writable && typeof name === "string" && button("Delete", async () => { await run("HDEL", key, name); await open(key); }, { class: "risky" });
+    const write = button("Set", async () => {
+      const expiry = await run("PEXPIRETIME", key);
+      if (expiry === -2) throw new Error("The key no longer exists.");
+      await run("HSETEX", key, "KEEPTTL", "FIELDS", 1, field.value, value.value);
+      // The hash may have expired since the check, and then the write has created it again.
+      if (expiry > 0 && await run("PEXPIRETIME", key) === -1) await run("PEXPIREAT", key, expiry);
+      await open(key);
+    }, { class: "main" });
+    const remove = ([name]) => writable && typeof name === "string" && button("Delete", async () => {
+      if (!await confirmed(`Delete the field ${name} of ${key}?`, "Delete")) return;
+      await run("HDEL", key, name);
+      await open(key);
+    }, { class: "risky" });
     return el("div", {}, await elements("hash", onKey(key), remove),
       writable && el("div", { class: "row" }, field, value, write));
   };
 
   search();
-  const form = el("form", { onsubmit: (event) => { event.preventDefault(); search(); } }, pattern, el("button", { class: "main" }, "Search"), told);
+  const form = el("form", { onsubmit: (event) => { event.preventDefault(); search(); } }, pattern, el("button", { class: "main" }, "Search"), searching, told);
   return el("section", {}, el("h2", {}, "Keys"), form, shown, found);
 }

@@ -7,20 +7,30 @@ import { el } from "./page.js";
  * Shows a dialog, and resolves to whether its action was chosen.
  * @param {string} text A question, followed by its consequences.
  * @param {string} action The label of the button that agrees.
- * @param {HTMLElement} [field]
+ * @param {HTMLElement} [content]
  * @returns {Promise<boolean>}
  */
-export function confirmed(text, action, field) {
+export function confirmed(text, action, content) {
   const end = text.search(/\?(\s|$)/) + 1;
-  const cancel = el("button", { type: "button", autofocus: !(field instanceof HTMLInputElement), onclick: () => dialog.close() }, "Cancel");
+  const cancel = el("button", { type: "button", autofocus: !(content instanceof HTMLInputElement), onclick: () => dialog.close() }, "Cancel");
   const agree = (/** @type {Event} */ event) => {
     event.preventDefault();
     dialog.close("yes");
   };
   const dialog = el("dialog", { "aria-labelledby": "question" }, el("h2", { id: "question" }, text.slice(0, end)), el("p", {}, text.slice(end).trim()),
-    el("form", { onsubmit: agree }, field, cancel, el("button", { class: "main" }, action)));
+    el("form", { onsubmit: agree }, content, cancel, el("button", { class: "main" }, action)));
   return show(dialog).then(() => dialog.returnValue === "yes");
 }
+
+/** @type {(label: string, control: HTMLElement) => HTMLElement} */
+export const field = (label, control) => el("label", { class: "field" }, label, control);
+
+/**
+ * A select box.
+ * @param {Record<string, string>} labels The label of each value.
+ * @returns {HTMLSelectElement}
+ */
+export const choice = (labels) => el("select", {}, Object.entries(labels).map(([value, label]) => el("option", { value }, label)));
 
 /**
  * Asks for a comment. Resolves to null if the dialog is cancelled.

@@ -3,16 +3,16 @@
 
 /** @import {Refresh} from "./types.js" */
 
-import { confirmed } from "./dialog.js";
-import { ask, el, fill, number } from "./page.js";
+import { choice, confirmed, field } from "./dialog.js";
+import { ask, el, fill, number, progress } from "./page.js";
 
-/** The size of a request. The node accepts 4 MiB. */
+/** The size of a request that uploads a part of a backup. The node accepts 4 MiB. */
 const CHUNK = 1 << 20;
 
 /**
  * A button that asks for a file, and shows the progress and the result of `send`.
  * @param {string} label
- * @param {(file: File, report: (text: string) => void) => Promise<void>} send
+ * @param {(file: File, report: (text: string | HTMLElement) => void) => Promise<void>} send
  * @returns {HTMLElement}
  */
 export function fileButton(label, send) {
@@ -21,28 +21,42 @@ export function fileButton(label, send) {
   const input = el("input", { type: "file", hidden: true, onchange: async () => {
     choose.disabled = true;
     fill(state);
-    await send(input.files[0], (text) => fill(state, ` ${text}`)).catch((failed) => state.append(el("span", { class: "bad" }, ` ${failed.message}`)));
+    await send(input.files[0], (text) => fill(state, " ", text)).catch((failed) => state.append(el("span", { class: "bad" }, ` ${failed.message}`)));
     [choose.disabled, input.value] = [false, ""];
   } });
   return el("span", {}, choose, input, state);
 }
 
 /**
- * The text of a file in UTF-8 or UTF-16, in pieces that end with a line.
+ * Asks how to read a file, and imports it.
+ * @param {string} table
  * @param {File} file
- * @returns {AsyncGenerator<string>}
+ * @param {(text: string | HTMLElement) => void} report
+ * @returns {Promise<void>}
  */
-async function* pieces(file) {
-  const [first] = new Uint8Array(await file.slice(0, 1).arrayBuffer());
-  const decoder = new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[first] ?? "utf-8", { fatal: true });
-  let rest = "";
-  for (let offset = 0; offset < file.size; offset += CHUNK) {
-    const stream = offset + CHUNK < file.size;
-    rest += decoder.decode(await file.slice(offset, offset + CHUNK).arrayBuffer(), { stream });
-    const end = stream ? Math.max(rest.lastIndexOf("\n"), rest.lastIndexOf("\r")) + 1 : rest.length;
-    if (end) yield rest.slice(0, end).replaceAll(/\r\n?/g, "\n");
-    rest = rest.slice(end);
-  }
+async function importFile(table, file, report) {
+  const format = choice({ jsonl: "JSON Lines, or a JSON array", csv: "CSV" });
+  format.value = /\.(csv|tsv|txt)$/i.test(file.name) ? "csv" : "jsonl";
+  /** @type {Record<string, [label: string, control: HTMLInputElement | HTMLSelectElement]>} */
+  const options = {
+    encoding: ["Encoding", el("input", { placeholder: "UTF-8 or UTF-16; or a name such as windows-1252" })],
+    delimiter: ["Delimiter", el("input", { maxlength: 1, placeholder: "comma, semicolon or tab" })],
+    decimal: ["Decimal mark", choice({ "": "detect", ".": "point", ",": "comma" })],
+    quotes: ["Values in quotes", choice({ "": "detect", keep: "keep: text with its quotes", json: "json: as in an export" })],
+    ignore_columns: ["Columns to ignore", el("input")],
+  };
+  const fields = el("div", { class: "fields" }, field("Format", format),
+    el("details", {}, el("summary", {}, "Options"), Object.values(options).map(([label, control]) => field(label, control))));
+  if (!await confirmed(`Import ${file.name} into ${table}? Records with the same keys are overwritten. After an error, the earlier records remain.`, "Import", fields)) return;
+  const query = new URLSearchParams([["format", format.value], ...Object.entries(options).map(([name, [, { value }]]) => [name, value]).filter(([, value]) => value)]);
+  const state = el("span");
+  report(state);
+  const sent = ask(`tables/${encodeURIComponent(table)}/import?${query}`, file.slice(0, file.size, "application/octet-stream"));
+  const { records, replaced, warnings = [] } = await progress(state, "Importing", sent).catch((failed) => {
+    // The importer's advice names the flags of `mnemon ctl import`.
+    throw new Error(Object.entries(options).reduce((text, [name, [label]]) => text.replaceAll(`--${name.replace("_", "-")}`, `the option "${label}":`), failed.message));
+  });
+  report([`Imported ${number(records)} ${records === 1 ? "record" : "records"}.`, replaced > 0 && `Replaced: ${number(replaced)}.`, ...warnings].filter(Boolean).join(" "));
 }
 
 /**
@@ -54,16 +68,7 @@ async function* pieces(file) {
 export function tableFiles(table, isWritable, refresh) {
   const path = `tables/${encodeURIComponent(table)}`;
   const formats = [["JSON Lines", "jsonl"], ["CSV", "csv"]];
-  const importing = fileButton("Import JSON Lines", async (file, report) => {
-    if (!await confirmed(`Import ${file.name} into ${table}? Records with the same keys are overwritten. After an error, the earlier records remain.`, "Import")) return;
-    let count = 0;
-    for await (const text of pieces(file)) {
-      count += (await ask(`${path}/import`, new Blob([text], { type: "application/json" }))).records;
-      report(`${number(count)} records so far…`);
-    }
-    report(`Imported ${number(count)} records.`);
-    await refresh();
-  });
+  const importing = fileButton("Import a file", (file, report) => importFile(table, file, report).finally(refresh));
   return el("div", { class: "row" }, "Export as",
     formats.map(([title, format]) => el("a", { href: `/api/v1/${path}/export?format=${format}`, download: `${table}.${format}` }, title)),
     isWritable && importing);

@@ -6,6 +6,8 @@ import { ask, button, el, fill, may, number, seconds, session, table, watch } fr
 
 const shell = (how, command) => el("div", {}, el("p", {}, how), command && el("pre", {}, command));
 
+const restartInLab = ({ name }) => ask(`lab/nodes/${name}/restart`, {});
+
 /** A node's progress in a rolling restart. */
 function progress(node, plan, begun) {
   if (node.is_restarted && !node.problem) return el("span", { class: "good" }, `was restarted ${seconds(node.uptime_s)} ago`);
@@ -16,7 +18,9 @@ function progress(node, plan, begun) {
 
 const order = (plan, begun) => table([
   ["Node", (node) => el("strong", {}, node.name)], ["Role", (node) => node.role], ["Version", (node) => node.version],
-  ["Uptime", (node) => seconds(node.uptime_s), true], ["", (node) => progress(node, plan, begun)],
+  ["Uptime", (node) => seconds(node.uptime_s), true],
+  ["Rows that a restart erases", (node) => el("span", { class: "bad" }, Object.entries(node.erased_rows).map(([name, rows]) => `${number(rows)} of ${name}`).join(", "))],
+  ["", (node) => progress(node, plan, begun)],
 ], plan.nodes, "");
 
 /** A rolling restart. The URL holds its start time and the node in progress. */
@@ -30,7 +34,7 @@ export async function restart(place, [since, begun]) {
       await ask(`rolling-restart/${encodeURIComponent(node.name)}`, { anyway });
       begun = node.name;
       history.replaceState(null, "", `#/restart/${since}/${encodeURIComponent(begun)}`);
-      if (session.lab) await ask(`lab/nodes/${node.name}/restart`, {});
+      if (session.lab) await restartInLab(node);
       await refresh();
     };
     const isSafe = !plan.risks.length;
@@ -43,7 +47,7 @@ export async function restart(place, [since, begun]) {
       step = el("p", { class: "good" }, "All nodes have restarted and rejoined.");
     } else if (!node.version || node.name === begun) {
       step = [el("h2", {}, node.version ? `Restart ${node.name}` : `Waiting for ${node.name}`),
-        session.lab ? el("p", {}, "The lab restarts it.") : shell(node.how, node.command), el("p", { class: "dim" }, "The guide continues when the node has rejoined.")];
+        session.lab ? el("p", {}, button(`${node.version ? "Restart" : "Start"} ${node.name} in the lab`, () => restartInLab(node))) : shell(node.how, node.command), el("p", { class: "dim" }, "The guide continues when the node has rejoined.")];
     } else {
       step = [el("h2", {}, `Next: ${node.name}`), isSafe ? el("p", { class: "good" }, "It is safe now: the cluster stays available without this node.") : risks,
         !may("operator") ? el("p", {}, "This requires the role operator.")

@@ -6,11 +6,14 @@
 
 import { worded } from "./chart.js";
 import { number } from "./page.js";
+import { combined } from "./signals.js";
 
 /** A follower lags if it needs this long to acknowledge an entry. */
 const LAGGING_MS = 1000;
 /** A node is starved of CPU if its threads wait for one longer than this, in percent of one thread. */
 const STARVED_PERCENT = 50;
+/** The shares of failed commands from which the cluster is degraded, and failing. */
+const [ERRING_PERCENT, FAILING_PERCENT] = [5, 50];
 
 /**
  * @typedef {{members: Member[], statuses: Status[], groups: Group[], alarms: Alarm[], incident: ?Incident, signals: Map<string, Signals>}} Cluster
@@ -19,6 +22,10 @@ const STARVED_PERCENT = 50;
 
 /** @type {(signals: Signals | undefined) => boolean} */
 export const isStarved = (signals) => (signals?.cpu_wait ?? 0) > STARVED_PERCENT;
+
+/** @type {(from: string, to: string, isOneWay: boolean) => Finding} */
+const cut = (from, to, isOneWay) =>
+  ({ kind: "cut", from, to, isOneWay, label: "✕", text: `${from} cannot reach ${to}${isOneWay ? `, but ${to} reaches ${from}` : ""}` });
 
 /**
  * The cut links, lagging replicas and moving partitions.
@@ -35,11 +42,14 @@ export function findings({ statuses, groups }) {
   for (const { name: from, unreachable, replication } of statuses) {
     for (const to of unreachable ?? []) {
       const other = statusOf(to);
-      // This direction works; the replies are lost, which the other node reports.
-      if (arrives(from, to) && !arrives(to, from)) continue;
+      // This direction works, and the replies are lost.
+      if (arrives(from, to) && !arrives(to, from)) {
+        if (!other) found.push(cut(to, from, true));
+        continue;
+      }
       // Without a report from the other node, the opposite direction is unknown.
       const isOneWay = other?.unreachable?.includes(from) === false || (other !== undefined && arrives(to, from) && !arrives(from, to));
-      found.push({ kind: "cut", from, to, isOneWay, label: "✕", text: `${from} cannot reach ${to}${isOneWay ? `, but ${to} reaches ${from}` : ""}` });
+      found.push(cut(from, to, isOneWay));
     }
     for (const { node: to, entries, ms } of replication?.lags ?? []) {
       if (ms < LAGGING_MS || unreachable?.includes(to)) continue;
@@ -63,7 +73,7 @@ export function findings({ statuses, groups }) {
 }
 
 /**
- * The most important fact about a cluster.
+ * The worst condition of a cluster.
  * @param {Cluster} cluster
  * @returns {[colour: string, text: string]}
  */
@@ -76,13 +86,22 @@ export function headline(cluster) {
   if (incident?.severity === "critical") return ["bad", `Critical: ${incident.text}`];
   const critical = alarms.find((alarm) => alarm.severity === "critical");
   if (critical) return ["bad", `Critical: ${named(critical)}`];
+  const { commands, errors } = combined([...signals.values()]);
+  // A command that is refused before it runs is counted only as an error.
+  const failedPercent = errors ? (100 * errors) / Math.max(commands ?? 0, errors) : 0;
+  const failures = `${number(failedPercent)} % of commands fail`;
+  if (failedPercent >= FAILING_PERCENT) return ["bad", `Failing: ${failures}`];
+  const loss = alarms.find((alarm) => alarm.name === "data_lost");
+  if (loss) return ["warn", `Data lost: ${loss.text}`];
   const problems = [
     ...members.filter((member) => member.state !== "up").map(({ name, state }) => `${name} is ${state === "down" ? state : "unreachable"}`),
     ...findings(cluster).filter((found) => found.kind !== "move").map((found) => found.text),
     ...statuses.filter((status) => !status.ready).map((status) => `${status.name} is not ready`),
     ...members.filter(({ name }) => !statuses.some((status) => status.name === name)).map(({ name }) => `${name} does not reply`),
-    ...[...signals].filter(([, of]) => isStarved(of)).map(([name]) => `${name} is starved of CPU`),
+    ...failedPercent >= ERRING_PERCENT ? [failures] : [],
   ];
   if (problems.length) return ["warn", `Degraded: ${problems[0]}`];
-  return alarms.length ? ["warn", `Warning: ${named(alarms[0])}`] : ["good", "Healthy"];
+  const [warning, starved] = [alarms.find((alarm) => alarm.name !== "cpu"), [...signals].find(([, of]) => isStarved(of))];
+  if (starved && !warning) return ["warn", `Degraded: ${starved[0]} is starved of CPU`];
+  return alarms.length ? ["warn", `Warning: ${named(warning ?? alarms[0])}`] : ["good", "Healthy"];
 }

@@ -18,11 +18,22 @@ const choice = (label, name, pairs, value) => el("label", {}, `${label} `, el("s
   pairs.map(([word, text]) => el("option", { value: word, selected: word === value }, text))));
 
 /** Changes what one node, or all of them, write to the log. */
-function levelControl(node) {
-  const [level, result] = [choice(`Make ${node || "all nodes"} log`, "written", LEVELS.map((word) => [word, word]), "info"), el("span", { class: "dim", role: "status" })];
+async function levelControl(node) {
+  const [level, result] = [choice(`Make ${node || "all nodes"} log`, "written", [], ""), el("span", { class: "dim", role: "status" })];
+  const showCurrent = async () => {
+    const statuses = (await ask("cluster")).nodes.map(({ status }) => status).filter(({ name }) => !node || name === node);
+    const levels = new Set(statuses.map((status) => status.log_level));
+    const common = levels.size === 1 && LEVELS.find((word) => levels.has(word));
+    const varied = statuses.map(({ name, log_level: word }) => `${name}: ${word || "unknown"}`).join(", ") || "unknown";
+    fill(level.control, !common && el("option", { value: "", disabled: true, selected: true }, varied),
+      LEVELS.map((word) => el("option", { selected: word === common }, word)));
+  };
+  await showCurrent();
   return el("div", { class: "row" }, level, button("Apply", async () => {
+    if (!level.control.value) throw new Error("Choose a level.");
     const { nodes, missing } = await ask("log-level", { level: level.control.value, node });
     result.textContent = [`Changed on ${nodes.join(", ")} until the next restart.`, ...missing.map((of) => `Not on ${of.node}: ${of.cause}.`)].join(" ");
+    await showCurrent();
   }), result);
 }
 
@@ -75,7 +86,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
   el("button", { class: "main" }, "Search"), el("label", {}, follow, " follow"));
 
   await begin();
-  fill(place, el("h1", {}, "Logs"), may("admin") && levelControl(node), el("section", {}, search, missing, told, fresh, list, more));
+  fill(place, el("h1", {}, "Logs"), may("admin") && await levelControl(node), el("section", {}, search, missing, told, fresh, list, more));
   return async () => {
     if (!follow.checked) return;
     if (list.children.length + waiting.length > MOST && scrollY < 100) return begin();

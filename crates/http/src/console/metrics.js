@@ -2,6 +2,7 @@
 // bookmarked.
 
 import { ask, button, el, fill, seconds } from "./page.js";
+import { named } from "./alarms.js";
 import { chart } from "./chart.js";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
@@ -42,6 +43,8 @@ function keep(state) {
   history.replaceState(null, "", `#/metrics/${words.filter(Boolean).map(encodeURIComponent).join("/")}`);
 }
 
+const absent = (node, failed) => `${node} is not shown: ${failed.message.replace(/\.?$/, ".")}`;
+
 /** A checkbox that toggles a member of a set. */
 function box(set, value, shown, help, change) {
   const input = el("input", { type: "checkbox", value, checked: set.has(value), onchange: () => {
@@ -52,7 +55,7 @@ function box(set, value, shown, help, change) {
 }
 
 function picker(series, state, change) {
-  const groups = Map.groupBy ? Map.groupBy(series, (of) => of.group) : series.reduce((all, of) => all.set(of.group, [...(all.get(of.group) ?? []), of]), new Map());
+  const groups = Map.groupBy(series, (of) => of.group);
   return [...groups].map(([group, members]) => el("fieldset", {}, el("legend", {}, group),
     members.map((of) => box(state.series, of.name, of.name.replace(/^table_(\w+):(.*)$/s, "$2, $1"), of.help, change))));
 }
@@ -97,17 +100,16 @@ export async function metrics(place, words) {
 
   /** Loads the available series and nodes. */
   async function list() {
-    const { nodes } = await ask("nodes");
-    own = nodes.find((node) => node.is_this)?.name;
+    const [address, { nodes }] = [location.hash, await ask("nodes")];
+    own = nodes.find((node) => node.is_this)?.name ?? (await ask("status")).name;
     const others = nodes.filter((node) => !node.is_this).map((node) => node.name);
     if (!members && !words.some(Boolean)) state.nodes = new Set(others.slice(0, DEFAULT_NODES_MAX - 1));
     members = nodes.map((node) => node.name);
-    const chosen = [null, ...others.filter((name) => state.nodes.has(name))];
-    const found = await Promise.all(chosen.map((name) => ask(`metrics/series${name == null ? "" : `?node=${encodeURIComponent(name)}`}`).catch((failed) => {
-      if (name == null) throw failed;
-      return { series: [], problem: failed.message };
-    })));
-    own ??= found[0].node;
+    // The URL names this node too, because another node may serve it later.
+    const chosen = [...new Set([own, ...state.nodes.add(own)])];
+    if (nodes.length && location.hash === address && address.startsWith("#/metrics")) keep(state);
+    const found = await Promise.all(chosen.map((name) =>
+      ask(`metrics/series?node=${encodeURIComponent(name)}`).catch((failed) => ({ series: [], problem: absent(name, failed) }))));
     names = new Map(found.flatMap((of) => of.series).map((of) => [of.name, of]));
     const nowNames = [...names.keys()].join("\n");
     if (nowNames !== shownNames) {
@@ -125,31 +127,31 @@ export async function metrics(place, words) {
   let known = [];
 
   async function refresh() {
-    if (performance.now() - asked < rest(length())) return;
+    // The request shows that the node still replies.
+    if (performance.now() - asked < rest(length())) return ask("session");
     const mine = ++turn;
     asked = performance.now();
-    if (asked - listed > MINUTE) [known, listed] = [await list(), asked];
+    if (asked - listed > MINUTE || known.some(([, , problem]) => problem)) [known, listed] = [await list(), asked];
     const to = state.until ?? 0;
     const from = state.until ? state.until - length() : -length();
     const problems = [];
     const answers = await Promise.all(known.map(async ([node, has, problem]) => {
       const series = [...new Set([...state.series, ...Object.keys(EVENTS)])].filter((name) => has.has(name)).slice(0, Math.max(SERIES_MAX, state.series.size)).map((name) => `&series=${encodeURIComponent(name)}`);
       if (!series.length) {
-        if (node != null && state.series.size) problems.push(problem ?? `${node} has none of these series.`);
-        return { node: node ?? own, series: [] };
+        if (state.series.size) problems.push(problem ?? `${node} has none of these series.`);
+        return { node, series: [] };
       }
-      const query = `metrics/history?from=${from}&to=${to}${series.join("")}${node == null ? "" : `&node=${encodeURIComponent(node)}`}`;
+      const query = `metrics/history?from=${from}&to=${to}${series.join("")}&node=${encodeURIComponent(node)}`;
       return ask(query).catch((failed) => {
-        if (node == null) throw failed;
-        problems.push(failed.message);
+        problems.push(absent(node, failed));
         return { node, series: [] };
       });
     }));
     const { entries } = await ask("alarms/history?limit=200");
     if (mine !== turn) return;
-    now = answers[0].now_ms ?? now;
+    now = answers.find((answer) => answer.now_ms)?.now_ms ?? now;
     told.textContent = problems.join(" ");
-    const events = entries.map((alarm) => ({ kind: "alarm", time: alarm.raised_ms, text: `${alarm.name} ${alarm.subject}` }));
+    const events = entries.map((alarm) => ({ kind: "alarm", time: alarm.raised_ms, text: named(alarm) }));
     const lines = new Map();
     for (const { node, times_ms: times, series } of answers) {
       for (const { name, unit, values } of series) {

@@ -89,9 +89,11 @@ function nodeList(cluster) {
 export async function overview(place) {
   const readSignals = signalReader();
   const refresh = async () => {
-    const [active, { nodes: members }, { groups }, { splits }, { nodes: reports }, { tables }] =
+    const [active, { nodes }, { groups }, { splits }, { nodes: reports }, { tables }] =
       await Promise.all(["alarms", "nodes", "placement", "splits", "cluster", "cluster/tables?limit=10000"].map(watch));
     const statuses = reports.map((report) => report.status).filter(Boolean);
+    // A node whose status has come through another node is up, although the link to it is cut.
+    const members = nodes.map((node) => (statuses.some(({ name }) => name === node.name) ? { ...node, state: "up" } : node));
     const signals = await readSignals(statuses.map((status) => status.name));
     const cluster = { members, statuses, groups, signals, ...active };
     const sum = (all, read) => all.reduce((total, of) => total + read(of), 0);

@@ -53,11 +53,12 @@ export async function ask(path, body) {
     headers["content-type"] = body instanceof Blob ? body.type : "application/json";
     Object.assign(options, { method: "POST", body: body instanceof Blob ? body : JSON.stringify(body) });
   }
-  const response = await fetch(`/api/v1/${path}`, options);
-  const answer = await response.json().catch(() => ({}));
+  const unanswered = () => { throw new Error(`This node does not reply.${body === undefined ? "" : " The action may or may not have been performed."}`); };
+  const response = await fetch(`/api/v1/${path}`, options).catch(unanswered);
+  const answer = await response.json().catch(response.ok ? unanswered : () => ({}));
   if (body !== undefined) {
     // The page is waiting on the stream that is closed here. Wake it so that it opens a new one.
-    if (answers.size) wake();
+    if (answers.size) waiter?.wake();
     forget();
   }
   session.lab = response.headers.has("x-mnemon-lab");
@@ -68,7 +69,12 @@ export async function ask(path, body) {
 /** The latest response that the node has pushed for each followed path. */
 const answers = new Map();
 const followed = new Set();
-let source, opened = "", wake = () => {};
+let source, opened = "", waiter;
+
+/** This response changes whenever the node checks the followed paths, so it proves that the others are current. */
+const PULSE = "status";
+/** A stream that is silent for this long is replaced. */
+const SILENCE_MS = 2500;
 
 /** Like `ask`, for live data: the node pushes updates when the response changes. */
 export async function watch(path) {
@@ -79,9 +85,10 @@ export async function watch(path) {
 
 function hear({ data }) {
   const { path, status, body } = JSON.parse(data);
+  if (path === PULSE && status < 400) return waiter?.confirm();
   // After an error, the next `watch` requests the path directly and gets the reason.
   if (status < 400) answers.set(path, body); else answers.delete(path);
-  wake();
+  waiter?.wake();
 }
 
 /** Discards the pushed responses, after navigation or a change. */
@@ -92,14 +99,14 @@ export function forget() {
 }
 
 /** Waits until a followed path changes. If the node pushes nothing or no path is followed, waits `longest`
- * milliseconds. */
-export function news(longest) {
+ * milliseconds. Meanwhile it calls `onUnchanged` whenever the node confirms the responses. */
+export function news(longest, onUnchanged) {
   if (document.hidden) {
     // Close the stream while the page is hidden, to spare the node the work.
     forget();
     return new Promise((go) => document.addEventListener("visibilitychange", go, { once: true }));
   }
-  const wanted = [...followed].map((path) => `path=${encodeURIComponent(path)}`).join("&");
+  const wanted = (followed.size ? [...followed, PULSE] : []).map((path) => `path=${encodeURIComponent(path)}`).join("&");
   followed.clear();
   if (wanted !== opened || source?.readyState === EventSource.CLOSED) {
     forget();
@@ -107,13 +114,25 @@ export function news(longest) {
     source = wanted ? new EventSource(`/api/v1/live?${wanted}`) : undefined;
     // The stream reconnects automatically, and the page polls until then. If it never delivered anything,
     // keep the normal polling interval.
-    source?.addEventListener("error", () => { if (answers.size) wake(); answers.clear(); });
+    source?.addEventListener("error", () => { if (answers.size) waiter?.wake(); answers.clear(); });
     source?.addEventListener("message", hear);
   }
+  waiter?.end();
   return new Promise((go) => {
-    // Batch updates that arrive together.
-    wake = () => setTimeout(go, 50);
-    setTimeout(go, answers.size ? 15_000 : longest);
+    let silence;
+    const listen = () => {
+      clearTimeout(silence);
+      if (answers.size) silence = setTimeout(() => { forget(); end(); }, SILENCE_MS);
+    };
+    const end = () => {
+      for (const timer of [silence, deadline]) clearTimeout(timer);
+      if (waiter?.end === end) waiter = undefined;
+      go();
+    };
+    const deadline = setTimeout(end, answers.size ? 15_000 : longest);
+    // The delay batches updates that arrive together.
+    waiter = { end, wake: () => setTimeout(end, 50), confirm: () => { listen(); onUnchanged(); } };
+    listen();
   });
 }
 
@@ -188,6 +207,19 @@ export function button(text, work, attributes = {}) {
     },
   }, text);
   return el("span", {}, made, told);
+}
+
+/** Shows in `place` for how long a promise has been pending, and returns its result. */
+export async function progress(place, what, pending) {
+  const [began, note] = [Date.now(), el("span", { class: "dim", role: "status" })];
+  const timer = setInterval(() => fill(note, el("progress"), ` ${what}, ${seconds((Date.now() - began) / 1000)}`), 500);
+  fill(place, note);
+  try {
+    return await pending;
+  } finally {
+    clearInterval(timer);
+    note.remove();
+  }
 }
 
 /** A value as text that can be written back. */

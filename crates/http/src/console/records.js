@@ -20,9 +20,6 @@ export function attributesOf(record) {
   return attributes;
 }
 
-/** @type {(json?: string) => string} */
-export const displayed = (json = "") => (json.startsWith('"') ? JSON.parse(json) : json);
-
 /**
  * @param {string} table
  * @param {string} condition

@@ -3,12 +3,12 @@
 
 /** @import {Columns} from "./types.js" */
 
-import { confirmed } from "./dialog.js";
-import { ask, bytes, el, number, table } from "./page.js";
+import { confirmed, field } from "./dialog.js";
+import { bytes, el, number, table } from "./page.js";
 
 /**
  * @typedef {{name: string, rows: number, bytes?: number, current_rows?: ?number, mode: string, creates?: boolean, is_missing?: boolean,
- *   layout?: string, note?: ?string, warning?: ?string}} PlannedTable
+ *   layout?: string, note?: ?string, warning?: ?string, obstacle?: ?{kind: string, cause?: string}}} PlannedTable
  * @typedef {{default: string, tables: Record<string, string>}} Plan
  * @typedef {{name: string, tables: string[]}} Backup
  */
@@ -23,35 +23,22 @@ const isEmptyDatabase = (of) => isDatabase(of.name) && of.rows === 0 && of.curre
 const withMode = (tables, mode) => Object.fromEntries(tables.map((name) => [name, mode]));
 
 /**
- * The tables of a backup that are protected now.
- * @param {Backup} backup
- * @returns {Promise<string[]>}
- */
-async function protectedTables(backup) {
-  const found = [];
-  for (const label of backup.tables.filter((name) => !isDatabase(name))) {
-    const live = await ask(`cluster/tables/${encodeURIComponent(label.slice(label.indexOf("/") + 1))}`).catch(() => null);
-    if (live?.protected) found.push(label);
-  }
-  return found;
-}
-
-/**
- * What a restore would do with each table of a backup. The node refuses a plan that includes a protected table,
- * so those are skipped.
- * @param {Backup} backup
+ * What a restore would do with each table of a backup. A table whose records no longer fit is recreated if that is
+ * possible. Like a protected one, it is skipped otherwise.
  * @param {(plan: Plan) => Promise<PlannedTable[]>} preview
  * @returns {Promise<PlannedTable[]>}
  */
-export async function plannedTables(backup, preview) {
-  try {
-    return await preview({ default: "clear", tables: {} });
-  } catch (failed) {
-    const skipped = await protectedTables(backup);
-    if (!skipped.length) throw failed;
-    return [...await preview({ default: "clear", tables: withMode(skipped, "skip") }),
-      ...skipped.map((name) => ({ name, rows: 0, mode: "skip", note: "the table is protected" }))];
-  }
+export async function plannedTables(preview) {
+  const planned = await preview({ default: "clear", tables: {} });
+  const misfits = planned.filter((of) => of.obstacle?.kind === "misfit").map((of) => of.name);
+  const recreated = misfits.length ? await preview({ default: "skip", tables: withMode(misfits, "recreate") }) : [];
+  return planned.map((of) => {
+    if (!of.obstacle) return of;
+    if (of.obstacle.kind === "protected") return { ...of, mode: "skip", note: "the table is protected" };
+    const [remedy, cause] = [recreated.find(({ name, obstacle }) => name === of.name && !obstacle), `the backup does not fit the table (${of.obstacle.cause})`];
+    if (remedy) return { ...remedy, note: `${cause}; select it to recreate the table with the backup's definition` };
+    return { ...of, mode: "skip", note: `${cause}. Use "Restore as…", or drop the table first` };
+  });
 }
 
 /**
@@ -75,7 +62,7 @@ function loss(chosen) {
 export async function chooseTables(backup, planned) {
   const restorable = planned.filter((of) => of.mode !== "skip");
   const listed = restorable.some((of) => !isEmptyDatabase(of)) ? restorable.filter((of) => !isEmptyDatabase(of)) : restorable;
-  const boxes = new Map(listed.map((of) => [of, el("input", { type: "checkbox", checked: true, onchange: () => update() })]));
+  const boxes = new Map(listed.map((of) => [of, el("input", { type: "checkbox", checked: of.mode !== "recreate", onchange: () => update() })]));
   const all = el("input", { type: "checkbox", checked: true, onchange: () => {
     for (const box of boxes.values()) box.checked = all.checked;
     update();
@@ -104,8 +91,8 @@ export async function chooseTables(backup, planned) {
   const question = `Restore ${backup.name}? The rows of the selected tables are erased and replaced by those in the backup. Other tables are not changed.`;
   if (!await confirmed(question, "Restore", fields)) return null;
   // A full restore includes the unlisted empty databases, to restore their layout.
-  const names = (/** @type {PlannedTable[]} */ tables) => tables.map((of) => of.name);
-  const tables = { ...withMode(names(restorable), "skip"), ...withMode(names(all.checked ? restorable : chosen()), "clear") };
+  const selected = all.checked ? restorable : chosen();
+  const tables = Object.fromEntries(restorable.map((of) => [of.name, selected.includes(of) ? of.mode : "skip"]));
   return { plan: { default: "skip", tables }, backsUpFirst: backsUp.checked };
 }
 
@@ -119,7 +106,7 @@ export async function chooseRenaming(backup) {
   // The tables of a backup in the object store are not listed.
   const source = el(labels.length ? "select" : "input", { required: true, autofocus: true }, labels.map((label) => el("option", { value: label }, label)));
   const name = el("input", { required: true, spellcheck: "false", autocapitalize: "none" });
-  const fields = el("div", { class: "fields" }, el("label", { class: "field" }, "Table", source), el("label", { class: "field" }, "New name", name));
+  const fields = el("div", { class: "fields" }, field("Table", source), field("New name", name));
   const question = `Restore one table of ${backup.name} under another name? Nothing is erased. The new table must not exist. A database needs another, empty database, such as db1.`;
   return await confirmed(question, "Restore", fields) ? { table: source.value, name: name.value.trim() } : null;
 }

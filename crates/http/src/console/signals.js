@@ -5,14 +5,15 @@ import { ask } from "./page.js";
 
 /** The nodes take a sample this often while their history is read. */
 const SAMPLE_MS = 5000;
-/** The CPU wait is the mean over this time, so that one busy moment does not count as starvation. */
+/** The CPU wait and the lookups are means over this time, because the nodes take their samples at different moments. */
 const WINDOW_MS = 3 * SAMPLE_MS;
 /** How long the first drawing of a page waits for the nodes. */
 const FIRST_WAIT_MS = 1000;
-const SERIES = ["commands", "latency_p99", "hit_rate", "errors", "cpu_wait"];
+const MEANS = ["hits", "misses", "cpu_wait"];
+const SERIES = ["commands", "latency_p99", "errors", ...MEANS];
 
 /**
- * @typedef {{commands?: ?number, latency_p99?: ?number, hit_rate?: ?number, errors?: ?number, cpu_wait?: ?number}} Signals
+ * @typedef {{commands?: ?number, latency_p99?: ?number, hits?: ?number, misses?: ?number, errors?: ?number, cpu_wait?: ?number}} Signals
  */
 
 /** @type {(values: number[]) => number} */
@@ -30,7 +31,7 @@ async function read(node) {
   const { series } = await ask(`metrics/history?node=${encodeURIComponent(node)}&from=-${WINDOW_MS}&series=${SERIES.join("&series=")}`);
   return Object.fromEntries(series.map(({ name, values }) => {
     const samples = known(values);
-    return [name, name === "cpu_wait" && samples.length ? sum(samples) / samples.length : values.at(-1)];
+    return [name, MEANS.includes(name) && samples.length ? sum(samples) / samples.length : values.at(-1)];
   }));
 }
 
@@ -58,19 +59,18 @@ export function signalReader() {
 }
 
 /**
- * The signals of a cluster. Percentiles cannot be added, so the latency is that of the slowest node. The hit
- * rates are weighted by commands, because the history has no count of lookups.
+ * The signals of a cluster. Percentiles cannot be added, so the latency is that of the slowest node.
  * @param {Signals[]} nodes
- * @returns {Signals}
+ * @returns {Signals & {hit_rate: ?number}}
  */
 export function combined(nodes) {
   const total = (/** @type {number[]} */ values) => (values.length ? sum(values) : null);
   const latencies = known(nodes.map((node) => node.latency_p99));
-  const readers = nodes.filter((node) => node.hit_rate != null).map((node) => ({ rate: Number(node.hit_rate), weight: node.commands || 1 }));
+  const [hits, misses] = [sum(known(nodes.map((node) => node.hits))), sum(known(nodes.map((node) => node.misses)))];
   return {
     commands: total(known(nodes.map((node) => node.commands))),
     latency_p99: latencies.length ? Math.max(...latencies) : null,
     errors: total(known(nodes.map((node) => node.errors))),
-    hit_rate: readers.length ? sum(readers.map(({ rate, weight }) => rate * weight)) / sum(readers.map(({ weight }) => weight)) : null,
+    hit_rate: hits + misses > 0 ? (100 * hits) / (hits + misses) : null,
   };
 }

@@ -1,10 +1,11 @@
 // The tables: their sizes and schemas, and their records, which can be searched, written and deleted.
 
 import { confirmed } from "./dialog.js";
-import { ask, bytes, button, command, el, fill, facts, number, seconds, table } from "./page.js";
+import { ask, bytes, button, command, el, fill, facts, may, number, progress, seconds, table } from "./page.js";
 import { database } from "./database.js";
+import { createTable, writeRecord } from "./editor.js";
 import { tableFiles } from "./files.js";
-import { attributesOf, displayed, plan } from "./records.js";
+import { attributesOf, plan } from "./records.js";
 import { jobs, jobsOf, placement } from "./placement.js";
 
 const PAGE = 50;
@@ -34,7 +35,8 @@ async function list(place) {
     draw();
   };
   await refresh();
-  fill(place, el("h1", {}, "Tables"), el("section", {}, el("div", { class: "row" }, filter, el("label", {}, empty, " empty databases")), rows));
+  fill(place, el("h1", {}, "Tables"), el("section", {}, el("div", { class: "row" }, filter, el("label", {}, empty, " empty databases"),
+    may("admin") && button("Create a table", createTable)), rows));
   return refresh;
 }
 
@@ -47,7 +49,7 @@ function records(name, { attributes, kind, writable, eventual }) {
   const told = el("span", { class: "bad", role: "alert" });
   // In a bag the old record would stay beside the new one.
   const canEdit = writable && kind !== "bag";
-  const keyOf = (record) => record.get(key.name.split(":")[0]);
+  const [target, searching] = [{ name, key: key.name.split(":")[0], kind, eventual }, el("span")];
   let view = { wanted: "", offset: 0, sort: "", descending: false };
   const read = async ({ wanted, offset, sort, descending }) => {
     if (wanted && !wanted.startsWith("{")) return { records: await command(["T.READ", name, wanted]) };
@@ -61,13 +63,13 @@ function records(name, { attributes, kind, writable, eventual }) {
     const own = view = { ...view, ...change };
     told.textContent = "";
     try {
-      const { records, has_more: hasMore, how } = await read(own);
+      const { records, has_more: hasMore, how } = await progress(searching, "Searching", read(own));
       if (own !== view) return;
       const rows = records.map((row) => [row, attributesOf(row)]);
       const names = attributes.map((attribute) => attribute.name.split(":")[0]);
-      const columns = names.map((attribute) => [heading(attribute), ([, record]) => el("span", { class: "mono" }, displayed(record.get(attribute)))]);
+      const columns = names.map((attribute) => [heading(attribute), ([, record]) => el("span", { class: "mono" }, record.get(attribute))]);
       fill(found, how && el("p", { class: "dim" }, how),
-        table([...columns, ["", ([row, record]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, keyOf(record)) }, "Edit"), " ", writable && remove(row))]], rows, "No records match."),
+        table([...columns, ["", ([row]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, row) }, "Edit"), " ", writable && remove(row))]], rows, "No records match."),
         el("p", { class: "row" }, own.offset > 0 && button("Previous", () => search({ offset: own.offset - PAGE })), hasMore && button("Next", () => search({ offset: own.offset + PAGE })),
           rows.length > 0 && el("span", { class: "dim" }, `Records ${number(own.offset + 1)} to ${number(own.offset + rows.length)}`)));
     } catch (failed) { told.textContent = failed.message; }
@@ -78,20 +80,11 @@ function records(name, { attributes, kind, writable, eventual }) {
     if (!await command(["T.DELETEOBJECT", name, row])) throw new Error("The record has changed or was deleted; search again.");
     await search();
   }, { class: "risky" });
-  /** Overwrites the record with this key, which must be unchanged. Without a key, inserts a new record. */
-  const write = async (record, key, before) => {
-    if (key !== undefined) {
-      if (!(await command(["T.READ", name, key])).includes(before)) throw new Error("The record has changed since it was loaded; search again.");
-      return command(["T.WRITE", name, record, "KEEPTTL"]);
-    }
-    // In an eventual table no node knows all keys, so NX is unsupported.
-    if (await command(["T.WRITE", name, record, ...(eventual ? [] : ["NX"])]) === null) throw new Error("A record with this key already exists.");
-  };
-  const edit = (row, key) => {
+  const edit = (row, before) => {
     const area = el("textarea", { "aria-label": "Record as JSON", spellcheck: "false" });
     area.value = row;
     const save = button("Write", async () => {
-      await write(area.value, key, row);
+      if (!await writeRecord(target, area.value, before)) return;
       fill(edited);
       await search();
     }, { class: "main" });
@@ -100,7 +93,7 @@ function records(name, { attributes, kind, writable, eventual }) {
   };
   const empty = () => JSON.stringify(Object.fromEntries(attributes.map((attribute) => [attribute.name.split(":")[0], null])));
   const form = el("form", { onsubmit: (event) => { event.preventDefault(); search({ wanted: query.value.trim(), offset: 0 }); } },
-    query, el("button", { class: "main" }, "Search"), writable && el("button", { type: "button", onclick: () => edit(empty()) }, "New record"), told);
+    query, el("button", { class: "main" }, "Search"), writable && el("button", { type: "button", onclick: () => edit(empty()) }, "New record"), searching, told);
   search();
   return el("section", {}, el("h2", {}, "Records"), form, edited, found);
 }

@@ -6,7 +6,7 @@
  * @typedef {{node: string, cause: string}} MissingNode
  * @typedef {{node: string, entries: number, ms: number}} Lag
  * @typedef {{nodes: string[], up: string[], needed: number, moving?: Record<string, string[]>}} Group
- * @typedef {{name: string, subject: string, severity: string, node: string}} Alarm
+ * @typedef {{name: string, subject: string, severity: string, node: string, text: string}} Alarm
  * @typedef {{severity: string, text: string, alarms: number[]}} Incident
  * @typedef {() => Promise<unknown>} Refresh
  */
@@ -15,6 +15,7 @@
  * @typedef {object} Status
  * @property {string} name
  * @property {string} version
+ * @property {string} log_level
  * @property {boolean} ready
  * @property {string[]} failures
  * @property {number} uptime_ms

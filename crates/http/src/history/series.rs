@@ -130,6 +130,13 @@ const TOTALS: &[Series] = &[
         }),
     ),
     series(
+        "hits",
+        COMMANDS,
+        PER_SECOND,
+        "Key lookups that found the key.",
+        Measure::Rate(|of| Some(of.counts.as_ref()?.hits as f64)),
+    ),
+    series(
         "misses",
         COMMANDS,
         PER_SECOND,

@@ -147,8 +147,16 @@ fn table_routes() -> Vec<Entry> {
                 ("no_expiry", "Omits the records' expiry times."),
             ])
             .answers_text("*/*"),
-        act("/api/v1/tables/{name}/import", Admin, "import into", backups::import_table)
-            .with_summary("Writes records to a table, one JSON object per line.")
+        act("/api/v1/tables/{name}/import", Admin, "import into", crate::import::import)
+            .with_summary("Imports text. A body of type application/octet-stream may have any size.")
+            .query(&[
+                ("format", "`jsonl`, the default, which includes a JSON array, or `csv`."),
+                ("encoding", "The text's encoding. The default is UTF-8, or UTF-16 with a byte order mark."),
+                ("delimiter", "CSV: the character between fields. By default it is detected."),
+                ("decimal", "CSV: the decimal mark, `.` or `,`."),
+                ("quotes", "CSV: the meaning of values that contain their quotes, `keep` or `json`."),
+                ("ignore_columns", "CSV: the comma-separated names of columns to ignore."),
+            ])
             .answers::<api::Imported>(),
         act("/api/v1/tables/{name}/cancel-change", Operator, "cancel the change of", changes::cancel)
             .with_summary("Cancels a table's long-running change.")

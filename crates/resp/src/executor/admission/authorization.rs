@@ -68,7 +68,7 @@ const BLIND_WRITES: &[&str] = &[
 
 /// Commands that every user may run, even if they are in the server family.
 const UNRESTRICTED_COMMANDS: &[&str] =
-    &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "ping"];
+    &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "memory", "ping"];
 
 /// Subcommands that affect other clients.
 const ADMINISTRATION: &[(&str, &[&str])] = &[
