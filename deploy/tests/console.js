@@ -9,6 +9,7 @@ const { data } = require("./console-data.js");
 const { editor } = require("./console-editor.js");
 const { faults } = require("./console-faults.js");
 const { incident, restores } = require("./console-incidents.js");
+const { secure } = require("./console-secure.js");
 const { labTruth, nodeTruth } = require("./console-truth.js");
 const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode } = require("./console-driver.js");
 
@@ -405,6 +406,7 @@ async function main() {
         await withLab((cluster) => labTruth(page, cluster));
       },
       editor: () => withLab(({ url }) => editor(page, url)),
+      secure: () => secure(browser),
       faults: () => faults(page),
       restores: () => restores(page),
       incident: () => incident(page),
