@@ -95,7 +95,14 @@ pub(super) fn hello(client: &mut Client, args: Args<'_>) -> Answer {
         ("proto", Reply::Int(version)),
         ("id", Reply::Int(i64::try_from(client.id()).unwrap_or(i64::MAX))),
         ("mode", Reply::StaticBulk(mode)),
-        ("role", Reply::StaticBulk(if client.host().replica_of().is_some() { "replica" } else { "master" })),
+        (
+            "role",
+            Reply::StaticBulk(if client.host().replica_of(client.executor.mode).is_some() {
+                "replica"
+            } else {
+                "master"
+            }),
+        ),
         ("modules", Reply::Array(Vec::new())),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()
