@@ -60,7 +60,7 @@ impl<'a> Batch<'a> {
 
     /// The counts that the node has acknowledged.
     pub(super) fn done(&self) -> Imported {
-        self.done
+        self.done.clone()
     }
 
     /// Adds a change, first sending the current batch if necessary. Unsupported records are skipped.
