@@ -43,7 +43,9 @@ entries(#{positions := Positions}, Records) ->
                  || Record <- Records, Pos <- Positions, Pos =< tuple_size(Record)]).
 
 -spec keys(ets:table()) -> list().
-keys(Records) -> lists:uniq(ets:select(Records, [{'$1', [], [{element, 2, '$1'}]}])).
+keys(Records) ->
+    Keys = ets:select(Records, [{'$1', [], [{element, 2, '$1'}]}]),
+    case ets:info(Records, type) of bag -> lists:uniq(Keys); _ -> Keys end.
 
 -spec keys_with(ets:table(), pos_integer(), term()) -> list().
 keys_with(Index, Pos, Value) -> keys_after(Index, {Pos, #{Value => []}, #{}}).

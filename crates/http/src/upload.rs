@@ -65,7 +65,7 @@ pub(crate) fn read_blocking(
     within: Duration,
 ) -> (impl Future<Output = Result<(), Refused>>, impl io::Read + Send + 'static) {
     // Tokio's channels cannot block a thread that runs a future, as the reader's may.
-    let (send, pieces) = std::sync::mpsc::channel::<Piece>();
+    let (send, pieces) = mnemon_platform::channel::channel::<Piece>();
     let feed = async move {
         let places = Arc::new(Semaphore::new(PIECES_MAX));
         while let Some(data) = next_piece(&mut body, within).await? {
@@ -79,7 +79,7 @@ pub(crate) fn read_blocking(
 
 /// Fails if the body breaks off, so that its last line is not taken for a complete one.
 struct BodyReader {
-    pieces: std::sync::mpsc::Receiver<Piece>,
+    pieces: mnemon_platform::channel::Receiver<Piece>,
     /// `None` after the end.
     rest: Option<Bytes>,
 }
