@@ -29,7 +29,7 @@ async function creation(page, url) {
 async function records(page, url) {
   step("Text looks different from a number or null.");
   for (const [id, note] of [7, "7", null, "null"].entries()) await command(url, "T.WRITE", "notes", JSON.stringify({ id, note }));
-  await button(page, "note").click();
+  await button(page, "Search").click();
   await row(page, '"null"').waitFor();
   assert.deepEqual((await page.locator("tbody td:nth-child(2) .mono").allTextContents()).sort(), ['"7"', '"null"', "7", "null"]);
 

@@ -116,7 +116,7 @@ async function memoryWarning(page, node) {
   step("The confirmation warns of a restore that exceeds the memory limit, and a cancelled one changes nothing.");
   await write(node, "CONFIG SET maxmemory 1");
   const dialog = await openRestore(page, node.url);
-  await dialog.getByText(/If all tables are restored, the rows would need about .* memory limit/).waitFor();
+  await dialog.getByText(/If all tables are restored, the old and new rows would need about .* memory limit/).waitFor();
   await everyLook(page, "restore-memory");
   await button(dialog, "Cancel").click();
   await write(node, "CONFIG SET maxmemory 0");

@@ -47,7 +47,7 @@ async function erasedRows(page, { url }) {
   await open(page, url, "");
   await page.getByText("tokens has one copy").waitFor();
   const report = String(execFileSync(process.env.PROGRAM, ["check", "quorum", "--connect", url]));
-  assert.match(report, /any one node may fail.*n1 erases .*1 row of scratch.*n3 erases .*2 rows of tokens/s);
+  for (const line of [/any one node may fail/, /n1 erases .*1 row of scratch/, /n3 erases .*2 rows of tokens/]) assert.match(report, line);
   await open(page, url, "restart");
   await row(page, /n1.*1 of scratch/).waitFor();
   await button(page, "Begin").click();

@@ -19,7 +19,7 @@ function progress(node, plan, begun) {
 const order = (plan, begun) => table([
   ["Node", (node) => el("strong", {}, node.name)], ["Role", (node) => node.role], ["Version", (node) => node.version],
   ["Uptime", (node) => seconds(node.uptime_s), true],
-  ["Rows that a restart erases", (node) => el("span", { class: "bad" }, Object.entries(node.erased_rows).map(([name, rows]) => `${number(rows)} of ${name}`).join(", "))],
+  ["Erases rows", (node) => el("span", { class: "bad" }, Object.entries(node.erased_rows).map(([name, rows]) => `${number(rows)} of ${name}`).join(", "))],
   ["", (node) => progress(node, plan, begun)],
 ], plan.nodes, "");
 
