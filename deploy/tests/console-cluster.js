@@ -60,8 +60,9 @@ async function removal(page, url) {
   await open(page, url, "");
   await row(page, /^n3/).getByRole("link").click();
   await agree(button(page, "Remove from the cluster"));
-  await page.getByText("the placement of far names this node").waitFor();
-  await button(page.getByRole("alertdialog"), "Close").click();
+  await page.getByText(/the placement of far names this node.* T\.PLACE or T\.COPY$/).waitFor();
+  // The error is in a dialog if the page has been redrawn meanwhile.
+  await page.keyboard.press("Escape");
 
   step("A node is removed, and the overview shows its partitions move.");
   await command(url, "T.PLACE", "far", "COPIES", "n1,n2");

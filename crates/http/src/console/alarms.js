@@ -1,7 +1,7 @@
 // Current alarms with their remedies, and the alarm history.
 
 import { comment as askComment } from "./dialog.js";
-import { ask, button, el, fill, may, seconds, session, table, watch } from "./page.js";
+import { ask, button, el, fill, may, seconds, session, table, watch, withoutRust } from "./page.js";
 
 const TABLES_MAX = 20;
 const colour = { warning: "warn", critical: "bad" };
@@ -31,7 +31,7 @@ function actions(alarm, refresh) {
 /** The remedy. In a lab, it points to the node's button. */
 function cure({ name, cure, command }) {
   if (session.lab && name === "node_down") return el("p", {}, "Start it with its button above.");
-  return [cure && el("p", {}, cure), command && el("pre", {}, command)];
+  return [cure && el("p", {}, withoutRust(cure)), command && el("pre", {}, command)];
 }
 
 const word = ({ acknowledged }) =>

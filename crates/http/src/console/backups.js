@@ -2,7 +2,7 @@
 
 import { fileButton, uploadBackup } from "./files.js";
 import { confirmed } from "./dialog.js";
-import { ask, button, bytes, el, fill, may, number, table, watch } from "./page.js";
+import { ask, button, bytes, el, fill, may, number, table, watch, withoutRust } from "./page.js";
 import { chooseRenaming, chooseTables, plannedTables } from "./restore.js";
 
 /** Waits for a long-running job and shows its progress. */
@@ -12,7 +12,7 @@ async function follow(job, told) {
     job = await ask(`jobs/${job.id}?wait`);
   }
   told.textContent = `${job.error ? "Failed" : "Done"}: ${job.what}.`;
-  if (job.error) throw new Error(job.message);
+  if (job.error) throw new Error(withoutRust(job.message));
   return job.result;
 }
 

@@ -35,9 +35,12 @@ export function fill(place, ...children) {
   same?.focus({ preventScroll: true });
 }
 
+/** Leaves the advice for Rust programs out of a node's message. */
+export const withoutRust = (message) => message.replaceAll(/ \(in Rust, [^)]*\)/g, "").replaceAll(/`\w+::\w+` \((?:command|flag): ([^)]*)\)/g, "$1");
+
 export class Refused extends Error {
   constructor(status, failure) {
-    super(failure.message ?? `the node returned status ${status}`);
+    super(withoutRust(failure.message ?? `the node returned status ${status}`));
     this.status = status;
     this.word = failure.error ?? "";
   }
