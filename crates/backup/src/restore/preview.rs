@@ -46,13 +46,13 @@ pub struct PlannedTable {
     #[serde(default)]
     pub warning: Option<String>,
     /// Why a restore that includes this table in this mode would fail before it changes anything.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
 }
 
 /// Why a table cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", tag = "kind")]
+#[serde(rename_all = "snake_case")]
 pub enum Obstacle {
     /// The existing table is protected.
     Protected,

@@ -8,7 +8,7 @@ import { bytes, el, number, table } from "./page.js";
 
 /**
  * @typedef {{name: string, rows: number, bytes?: number, current_rows?: ?number, mode: string, creates?: boolean, is_missing?: boolean,
- *   layout?: string, note?: ?string, warning?: ?string, obstacle?: ?{kind: string, cause?: string}}} PlannedTable
+ *   layout?: string, note?: ?string, warning?: ?string, obstacle?: "protected" | {misfit: {cause: string}}}} PlannedTable
  * @typedef {{default: string, tables: Record<string, string>}} Plan
  * @typedef {{name: string, tables: string[]}} Backup
  */
@@ -30,12 +30,12 @@ const withMode = (tables, mode) => Object.fromEntries(tables.map((name) => [name
  */
 export async function plannedTables(preview) {
   const planned = await preview({ default: "clear", tables: {} });
-  const misfits = planned.filter((of) => of.obstacle?.kind === "misfit").map((of) => of.name);
+  const misfits = planned.filter((of) => of.obstacle && of.obstacle !== "protected").map((of) => of.name);
   const recreated = misfits.length ? await preview({ default: "skip", tables: withMode(misfits, "recreate") }) : [];
   return planned.map((of) => {
     if (!of.obstacle) return of;
-    if (of.obstacle.kind === "protected") return { ...of, mode: "skip", note: "the table is protected" };
-    const [remedy, cause] = [recreated.find(({ name, obstacle }) => name === of.name && !obstacle), `the backup does not fit the table (${of.obstacle.cause})`];
+    if (of.obstacle === "protected") return { ...of, mode: "skip", note: "the table is protected" };
+    const [remedy, cause] = [recreated.find(({ name, obstacle }) => name === of.name && !obstacle), `the backup does not fit the table (${of.obstacle.misfit.cause})`];
     if (remedy) return { ...remedy, note: `${cause}; select it to recreate the table with the backup's definition` };
     return { ...of, mode: "skip", note: `${cause}. Use "Restore as…", or drop the table first` };
   });
