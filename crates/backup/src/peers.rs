@@ -154,5 +154,9 @@ mod tests {
         pin_json::<crate::reader::Summary>("summary");
         pin_json::<crate::restore::Restored>("restored");
         pin_json::<crate::PlannedTable>("planned_table");
+        // As nodes of format level 18 send it.
+        mnemon_testkit::formats::pin_json_text::<crate::PlannedTable>(
+            r#"{"name":"t","rows":1,"bytes":2,"current_rows":3,"mode":"clear","creates":false,"is_missing":false,"layout":"l","note":null,"warning":null}"#,
+        );
     }
 }
