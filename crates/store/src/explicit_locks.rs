@@ -3,7 +3,7 @@
 //! They exclude only the commits that have a [`Check::Locks`], so plain writes never wait for them. In a Raft group they are
 //! replicated state: every change is a [`LockStep`] in the log, or a commit.
 //!
-//! Invariant: a commit is judged by the listed locks alone. Clocks affect only how soon a step removes those of a dead owner.
+//! Invariant: only the recorded locks can reject a commit. Clocks affect only how soon a dead owner's locks are removed.
 
 mod queues;
 #[cfg(test)]
@@ -153,7 +153,7 @@ impl ExplicitLocks {
     /// Evaluates the [`Check::Locks`] of a commit.
     ///
     /// # Errors
-    /// `Locked` if its holder has lost a lock, or if another one excludes its reads or writes.
+    /// `Locked` if the commit's owner has lost a lock, or if another owner has locked a row that the commit uses.
     #[inline]
     pub fn check(&self, commit: &Commit<'_>) -> Result<(), StoreError> {
         match commit.lock_check() {
@@ -189,7 +189,7 @@ impl ExplicitLocks {
         self.state.lock().queues.clone()
     }
 
-    /// Replaces the locks with those of a snapshot.
+    /// Loads the locks from a snapshot.
     pub fn install(&self, saved: LockQueues) {
         self.change(|queues, _| *queues = saved);
         self.state.lock().waiters.clear();

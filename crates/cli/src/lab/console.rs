@@ -125,7 +125,7 @@ impl Console {
         }
     }
 
-    /// Connects to the first node that accepts. Those that are cut off from the fewest others know the most.
+    /// Connects to a running node, preferring the one with the fewest cut links.
     async fn connect_to_node(&self) -> Option<TcpStream> {
         let running =
             |node: &NodeView| Some((node.cut_off.len(), node.http.filter(|_| node.state == State::Running)?));

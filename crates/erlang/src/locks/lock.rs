@@ -18,7 +18,7 @@ pub(crate) struct Lock {
     pub(super) is_write: bool,
 }
 
-/// What a lock is on, or is on a record of.
+/// The resource that is locked, or that contains the locked record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Resource {
     Table(String),

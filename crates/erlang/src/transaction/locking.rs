@@ -1,4 +1,4 @@
-//! Makes the reads and the commit of a transaction respect explicit locks, and tells its client which lock it lacks.
+//! Checks a transaction's reads and commit against explicit locks, and reports a missing lock to the client.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::reason::Reason;
 use crate::system_table::SystemTable;
 use crate::tables::Tables;
 
-/// What a client does about the locks of others.
+/// How a client handles other transactions' locks.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Mode {
     /// It sends no context, so its commit waits on the node.

@@ -5,7 +5,7 @@ use super::Instance;
 /// A channel and a message.
 pub(super) type Event = (&'static str, String);
 
-/// What this node's clients have been told.
+/// The state that this node last published to its clients.
 #[derive(Default)]
 pub(super) struct Announced {
     master: Option<Instance>,

@@ -89,7 +89,7 @@ impl LockQueues {
         self.rivals(&subject_of(claim), owner, claim.is_exclusive).any(|rival| rival.is_held)
     }
 
-    /// The entries on a subject, and on those that contain it or are part of it.
+    /// The entries for a row and its table, or for a table and all its rows.
     fn overlapping(&self, subject: &Subject) -> impl Iterator<Item = (&Subject, &Entry)> {
         let whole = self.queues.get_key_value(&(subject.0, None)).filter(|_| subject.1.is_some());
         let is_part = move |(of, _): &(&Subject, _)| {
@@ -109,7 +109,7 @@ impl LockQueues {
         entries.filter(move |entry| (is_exclusive || entry.is_exclusive) && Some(&entry.owner) != owner)
     }
 
-    /// What an entry that does not have its lock should become.
+    /// Decides the next state of a waiting entry.
     fn judge(&self, subject: &Subject, Entry { owner, is_exclusive, has_locks, .. }: &Entry) -> Standing {
         let is_ahead = |rival: &&Entry| rival.is_held || !has_locks && rival.owner < *owner;
         let mut ahead = self.rivals(subject, Some(owner), *is_exclusive).filter(is_ahead).peekable();
