@@ -24,8 +24,8 @@
     paging = {next, ?PAGE_KEYS} :: {next | prev, pos_integer()},
     from = [] :: [term()] | done,
     source = pages :: pages | index | {mirror, term()},
-    %% The records that an index or a hashed mirror has returned.
-    seen = #{} :: #{term() => []},
+    %% The records that an index or a hashed mirror has returned. Most cursors end after the first chunk, which stays a list.
+    seen = #{} :: #{term() => []} | [tuple()],
     results = [] :: list(),
     changes = #{} :: map(),
     %% In an ordered_set, the IDs of the changed keys that are still ahead. Otherwise, those of all visited keys.
@@ -41,9 +41,7 @@ select(Mode, Tab, Spec, Limit, Wanted) when is_integer(Limit), Limit > 0 ->
     Cursor = #mnesia_select{definition = Def, activity = activity(Mode), spec = Spec, limit = Limit,
                             paging = {Direction, min(Limit, ?PAGE_KEYS)}},
     Changes = fun() -> case Mode of dirty -> #{}; transaction -> mnemon_writes:changes(Def) end end,
-    Plan = mnemon_search:plan(Def, Spec),
-    _ = Spec =:= [] orelse mnemon_search:compile(Tab, Spec),
-    case Plan of
+    case mnemon_search:plan(Def, Spec) of
         scan when Mode =:= dirty ->
             next(Cursor#mnesia_select{source = {mirror, start}});
         scan ->
@@ -105,11 +103,13 @@ next(#mnesia_select{results = Results, limit = Limit, from = From} = Cursor) ->
         From =:= done; length(Chunk) =:= Limit; length(Chunk) >= ?PAGE_KEYS ->
             {Chunk, Cursor#mnesia_select{results = lists:nthtail(length(Chunk), Results)}};
         true ->
-            {Records, Rest} = read_page(Cursor),
             Compiled = mnemon_search:compile(map_get(name, Cursor#mnesia_select.definition), Cursor#mnesia_select.spec),
+            {Records, Rest} = read_page(Cursor),
             next(Rest#mnesia_select{results = Results ++ ets:match_spec_run(Records, Compiled)})
     end.
 
+read_page(#mnesia_select{seen = First} = Cursor) when is_list(First) ->
+    read_page(element(2, unseen(First, Cursor#mnesia_select{seen = #{}})));
 read_page(#mnesia_select{source = {mirror, Position}, definition = #{name := Tab, type := Type}} = Cursor) ->
     #mnesia_select{spec = Spec, seen = Seen, paging = {Direction, Count}} = Cursor,
     Whole = [{Head, Guards, ['$_']} || {Head, Guards, _} <- Spec],
@@ -121,6 +121,8 @@ read_page(#mnesia_select{source = {mirror, Position}, definition = #{name := Tab
     case {mnemon_mirror:read(Tab, Read), Type} of
         {{ok, {Records, Next}}, ordered_set} ->
             {Records, Cursor#mnesia_select{source = {mirror, Next}, from = [element(2, lists:last(Records))]}};
+        {{ok, {Records, Next}}, _} when Position =:= start ->
+            {Records, Cursor#mnesia_select{source = {mirror, Next}, seen = Records}};
         {{ok, {Records, Next}}, _} -> unseen(Records, Cursor#mnesia_select{source = {mirror, Next}});
         {{ok, '$end_of_table'}, ordered_set} -> {[], Cursor#mnesia_select{from = done}};
         {none, _} when Type =:= ordered_set; Position =:= start -> read_page(Cursor#mnesia_select{source = pages});

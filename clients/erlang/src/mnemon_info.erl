@@ -16,6 +16,11 @@
 table(schema, Item) ->
     mnemon_app:is_running() orelse mnemon:abort({no_exists, schema, Item}),
     item(schema(), Item);
+table(Tab, Item) when Item =:= where_to_write; Item =:= active_replicas ->
+    case mnemon_mirror:info(Tab, all_nodes) of
+        {ok, Holders} -> ordsets:intersection(Holders, mnemon_members:running());
+        none -> stored(Tab, Item)
+    end;
 table(Tab, Item) ->
     case mnemon_mirror:info(Tab, Item) of
         {ok, Value} -> Value;
@@ -92,7 +97,7 @@ item(#{name := Tab} = Def, Item) ->
 %% The copies that were asked for. Replicas that exist only for the holders are not among them.
 -spec copies(mnemon_table:definition()) -> [{node(), mnemon:storage_type()}].
 copies(#{holders := Holders, has_members := HasMembers} = Def) ->
-    maps:to_list(Holders) ++ [Replica || HasMembers, Replica <- replicas(Def)].
+    lists:sort(maps:to_list(Holders)) ++ [Replica || HasMembers, Replica <- replicas(Def)].
 
 %% The type of an application node's copy. If it has none, the first configured node stands in for it.
 -spec storage_type(mnemon_table:definition(), node()) -> mnemon:storage_type() | unknown.

@@ -20,24 +20,26 @@ start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 %% Includes this node. While the client is stopped, this asks the cluster.
 -spec all() -> [node()].
 all() ->
-    Listed = try listed() catch error:badarg -> try mnemon_nodes:all() catch exit:{aborted, _} -> [] end end,
+    Listed = try announced(listed) catch error:badarg -> try mnemon_nodes:all() catch exit:{aborted, _} -> [] end end,
     lists:usort([node() | Listed]).
 
 -spec running() -> [node()].
 running() ->
-    try [Node || Node <- lists:usort([node() | listed()]), Node =:= node() orelse ets:member(?MODULE, {client, Node})]
-    catch error:badarg -> mnemon_app:running_on(all())
-    end.
+    try ordsets:add_element(node(), announced(running)) catch error:badarg -> mnemon_app:running_on(all()) end.
 
 %% The other nodes on which the client runs, even if they are not listed yet.
 -spec clients() -> [node()].
 clients() ->
-    try _ = listed(), ets:select(?MODULE, [{{{client, '$1'}}, [], ['$1']}]) catch error:badarg -> [] end.
+    try _ = announced(running), ets:select(?MODULE, [{{{client, '$1'}}, [], ['$1']}]) catch error:badarg -> [] end.
 
-%% Fails with badarg while the client is stopped.
-listed() ->
-    _ = ets:member(?MODULE, is_announced) orelse announce(),
-    ets:lookup_element(?MODULE, listed, 2).
+%% Fails with badarg while the client is stopped. The row `running' exists once this node is announced.
+announced(listed) ->
+    _ = announced(running),
+    ets:lookup_element(?MODULE, listed, 2);
+announced(running) ->
+    try ets:lookup_element(?MODULE, running, 2)
+    catch error:badarg -> announce(), ets:lookup_element(?MODULE, running, 2)
+    end.
 
 %% Reads the list of nodes, and exchanges it and the clients' processes with them.
 -spec announce() -> ok.
@@ -89,13 +91,16 @@ poll() ->
 handle_call({listed, ReadAt, Nodes}, _From, Known) when ReadAt > Known ->
     {Before, Clients} = {ets:lookup_element(?MODULE, listed, 2), ets:select(?MODULE, [{{{client, '$1'}}, [], ['$1']}])},
     ets:insert(?MODULE, {listed, Nodes}),
+    update_running(),
     _ = [report(mnesia_up, Node) || Node <- Clients -- Before],
     {reply, ok, ReadAt};
 handle_call({client, Node, Client}, _From, State) when is_pid(Client) ->
-    _ = ets:insert_new(?MODULE, {{client, Node}}) andalso {monitor(process, Client), report(mnesia_up, Node)},
+    IsNew = ets:insert_new(?MODULE, {{client, Node}}),
+    update_running(),
+    _ = IsNew andalso {monitor(process, Client), report(mnesia_up, Node)},
     {reply, ok, State};
 handle_call(announced, _From, State) ->
-    ets:insert(?MODULE, {is_announced}),
+    ets:insert(?MODULE, {running, running_others()}),
     {reply, ok, State};
 handle_call(_Outdated, _From, State) ->
     {reply, ok, State}.
@@ -106,10 +111,15 @@ handle_cast(_Request, State) -> {noreply, State}.
 -spec handle_info(term(), state()) -> {noreply, state()}.
 handle_info({'DOWN', _, process, Client, _}, State) ->
     ets:delete(?MODULE, {client, node(Client)}),
+    update_running(),
     _ = report(mnesia_down, node(Client)),
     {noreply, State};
 handle_info(_Message, State) ->
     {noreply, State}.
+
+update_running() -> ets:update_element(?MODULE, running, {2, running_others()}).
+
+running_others() -> lists:usort([Node || Node <- ets:lookup_element(?MODULE, listed, 2), ets:member(?MODULE, {client, Node})]).
 
 report(Event, Node) ->
     IsListed = lists:member(Node, ets:lookup_element(?MODULE, listed, 2)),

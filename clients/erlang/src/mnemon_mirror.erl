@@ -2,11 +2,11 @@
 %%
 %% The ETS table of this module has a row {Tab, Pid, Mirror, Index, Version} for each of them. Mirror is []
 %% while it may be outdated. Any failure to read a mirror sends the read to the cluster. The rows {{Tab, Item}, Value}
-%% have its items of table_info.
+%% have its items of table_info, and are deleted when it may be outdated.
 -module(mnemon_mirror).
 
 -export([lookup/2, read/2, index_read/3, info/2, is_current/1, refresh/2, catch_up/3, synchronously/1]).
--export([follow/1, await/2, reload/1, start_all/0]).
+-export([follow/1, forget_info/1, await/2, reload/1, start_all/0]).
 
 -define(RETRY_MS, 1000).
 
@@ -35,10 +35,22 @@ is_current(Tab) -> try ets:lookup_element(?MODULE, Tab, 3) =/= [] catch error:ba
 
 %% An item of table_info, if the table has a current mirror and that has the item.
 -spec info(term(), term()) -> {ok, term()} | none.
-info(Tab, Item) when Item =:= size; Item =:= memory ->
-    case read(Tab, fun(Mirror) -> ets:info(Mirror, Item) end) of {ok, undefined} -> none; Found -> Found end;
 info(Tab, Item) ->
-    case is_current(Tab) andalso rows({Tab, Item}) of [{_, Value}] -> {ok, Value}; _ -> none end.
+    try
+        case Item =:= size orelse Item =:= memory of
+            true -> not mnemon_locks:has_locks() andalso ets:info(ets:lookup_element(?MODULE, Tab, 3), Item);
+            false -> {ok, ets:lookup_element(?MODULE, {Tab, Item}, 2)}
+        end
+    of
+        Count when is_integer(Count) -> {ok, Count};
+        {ok, _} = Found -> Found;
+        _ -> none
+    catch
+        error:badarg -> none
+    end.
+
+-spec forget_info(atom()) -> true.
+forget_info(Tab) -> ets:match_delete(?MODULE, {{Tab, '_'}, '_'}).
 
 %% A superset of the records that have a value at an indexed position.
 -spec index_read(atom(), pos_integer(), term()) -> {ok, [tuple()]} | none.
@@ -90,18 +102,25 @@ follow(#{name := Tab, holders := Holders} = Def) ->
     IsWanted = mnemon_app:setting(local_reads, false) =:= true andalso
         lists:member(maps:get(node(), Holders, none), [ram_copies, disc_copies]),
     Version = maps:with([cookie, schema_version, wire, attributes, record_name, index], Def),
-    _ = IsWanted andalso ets:insert(?MODULE, [{{Tab, Item}, Value} || {Item, Value} <- mnemon_info:fixed(Def)]),
     _ = case [Row || {_, Pid, _, _, _} = Row <- rows(Tab), is_process_alive(Pid)] of
         [] when IsWanted ->
             Start = {mnemon_mirror_server, start_link, [Def, Version]},
             supervisor:start_child(mnemon_mirrors, #{id => Tab, start => Start, restart => temporary});
         [{_, Pid, _, _, Known}] when Known =/= Version; not IsWanted ->
             ets:update_element(?MODULE, Tab, [{3, []}, {5, Version}]),
+            forget_info(Tab),
             gen_server:cast(Pid, case IsWanted of true -> {redefine, Def}; false -> stop end);
-        _ ->
+        [_] ->
+            is_current(Tab) andalso publish_info(Def);
+        [] ->
             ok
     end,
     ok.
+
+%% The mirror may become outdated meanwhile.
+publish_info(#{name := Tab} = Def) ->
+    ets:insert(?MODULE, [{{Tab, Item}, Value} || {Item, Value} <- mnemon_info:fixed(Def)]),
+    is_current(Tab) orelse forget_info(Tab).
 
 %% Whether the table has no mirror, or a current one within the time.
 -spec await(atom(), timeout()) -> boolean().

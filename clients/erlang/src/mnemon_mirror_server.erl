@@ -68,7 +68,7 @@ terminate(_Reason, #state{definition = #{name := Tab}, feed = Feed, rows = Rows}
     stop_feed(Feed),
     mnemon_mirror_rows:delete(Rows),
     ets:delete(mnemon_mirror, Tab),
-    ets:match_delete(mnemon_mirror, {{Tab, '_'}, '_'}).
+    mnemon_mirror:forget_info(Tab).
 
 proceed(#state{status = current, waiters = [_ | _] = Waiters} = State) ->
     _ = [gen_server:reply(From, current) || From <- Waiters],
@@ -115,6 +115,7 @@ store(#state{rows = Rows, status = Status} = State, ById) ->
 
 set_status(#state{definition = #{name := Tab}, rows = #{records := Records, index := Index}} = State, Status) ->
     ets:update_element(mnemon_mirror, Tab, [{3, case Status of current -> Records; _ -> [] end}, {4, Index}]),
+    _ = Status =:= current orelse mnemon_mirror:forget_info(Tab),
     State#state{status = Status}.
 
 %% Nobody waits for a mirror that has lost its nodes.
