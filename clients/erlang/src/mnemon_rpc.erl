@@ -37,8 +37,8 @@ call(Kind, Request) -> element(2, call(configured(), Kind, Request)).
 %% Also returns the node that replied.
 -spec call([node(), ...], kind(), term()) -> {node(), reply()}.
 call(Nodes, Kind, Request) ->
-    {Suspected, Responsive} = lists:partition(fun is_suspected/1, Nodes),
-    call_first(Responsive ++ Suspected, Kind, Request).
+    {Suspected, Rest} = lists:splitwith(fun is_suspected/1, Nodes),
+    call_first(Rest ++ Suspected, Kind, Request).
 
 %% Never blocks, so the request may be lost.
 -spec cast(node(), term()) -> ok.
@@ -70,7 +70,7 @@ call_first([Node | Others], Kind, Request) ->
     Reply = call_node(Node, Kind, Request, Others =/= []),
     _ = Others =/= [] andalso lacks_quorum(Reply) andalso check(Node),
     case Others =/= [] andalso may_succeed_elsewhere(Reply) of
-        true -> more_specific({Node, Reply}, call_first(Others, Kind, Request));
+        true -> more_specific({Node, Reply}, call(Others, Kind, Request));
         false -> {Node, Reply}
     end.
 
