@@ -29,6 +29,7 @@
 -export([install_fallback/1, install_fallback/2, uninstall_fallback/0, uninstall_fallback/1, add_backend_type/2,
          snmp_open_table/2, snmp_close_table/1, snmp_get_row/2, snmp_get_next_index/2, snmp_get_mnesia_key/2]).
 -export([subscribe/1, unsubscribe/1, report_event/1]).
+-export([change_table_history/2, feed/2, feed/3, ack/2, reset_consumer/3, versions/2]).
 -export_type([table/0, table_type/0, storage_type/0, attribute/0, result/1]).
 
 -type table() :: atom().
@@ -710,6 +711,35 @@ unsubscribe(What) -> mnemon_events:unsubscribe(What).
 %% @doc Sends `{mnesia_user, Event}' to this node's subscribers of system events.
 -spec report_event(term()) -> ok.
 report_event(Event) -> mnemon_events:notify(system, {mnesia_system_event, {mnesia_user, Event}}).
+
+%%% History, which Mnesia does not have
+
+%% @doc Makes the table keep its changes, by default for 24 hours and up to 64 MiB. `off' deletes them.
+-spec change_table_history(table(), mnemon_history:setting()) -> result(ok).
+change_table_history(Tab, Setting) -> mnemon_history:set(Tab, Setting).
+
+%% @doc Returns the next changes after a cursor or a named consumer's position, without waiting.
+-spec feed(table(), mnemon_history:start() | {consumer, mnemon_history:consumer()}) ->
+    {ok, mnemon_history:batch()} | {error, term()}.
+feed(Tab, From) -> feed(Tab, From, #{}).
+
+%% @doc Like {@link feed/2}, with a batch size and a time to wait for changes.
+-spec feed(table(), mnemon_history:start() | {consumer, mnemon_history:consumer()}, mnemon_history:options()) ->
+    {ok, mnemon_history:batch()} | {error, term()}.
+feed(Tab, From, Options) -> mnemon_history:feed(Tab, From, Options).
+
+%% @doc Moves a consumer past its batch, as part of the current transaction. Aborts with `{consumer_moved, Tab, Name}'
+%% if the batch was acknowledged already.
+-spec ack(mnemon_history:consumer(), mnemon_history:batch()) -> ok.
+ack(Name, Batch) -> mnemon_history:ack(Name, Batch).
+
+%% @doc Creates, moves or deletes a named consumer.
+-spec reset_consumer(table(), mnemon_history:consumer(), mnemon_history:start() | delete) -> ok | {error, term()}.
+reset_consumer(Tab, Name, Start) -> mnemon_history:reset_consumer(Tab, Name, Start).
+
+%% @doc The changes of a key that the table's history has, newest first.
+-spec versions(table(), term()) -> {ok, [mnemon_history:change()]} | {error, term()}.
+versions(Tab, Key) -> mnemon_history:versions(Tab, Key).
 
 %%% Arguments
 

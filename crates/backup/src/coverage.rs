@@ -2,11 +2,13 @@
 //!
 //! A table's *label* is its name. In a cluster backup, a local table has the label `node/name`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::archive::{Span, Tracks};
 use crate::error::BackupError;
 
 /// Stands for an unknown set of tables in [`Coverage::missing`].
@@ -51,12 +53,22 @@ pub struct Coverage {
     /// The labels of the missing tables. `node/*` means all local tables of a node, and `*` any replicated table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
+    /// The archive whose segments continue this backup.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) series: String,
+    /// The stamps between which it shows the tables that have history.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) spans: BTreeMap<String, Span>,
+    /// In a segment of the archive, what that has of each table.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tracks: Tracks,
 }
 
 /// The coverage of a file whose header states none.
 impl Default for Coverage {
     fn default() -> Self {
-        Self { scope: Scope::Node, missing: Vec::new() }
+        let (missing, series, spans, tracks) = Default::default();
+        Self { scope: Scope::Node, missing, series, spans, tracks }
     }
 }
 

@@ -9,7 +9,7 @@ use mnemon_store::Limits;
 use mnemon_table::{Catalog, CatalogSnapshot, Cut, RowPart, TableSnapshot, database_number};
 use tokio::sync::watch;
 
-use crate::coverage::{ALL_TABLES, Coverage, Scope, label};
+use crate::coverage::{ALL_TABLES, Coverage, label};
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BackupMeta};
 use crate::writer::{BackupWriter, Written};
@@ -110,13 +110,13 @@ pub fn write_backup<W: Write>(
     out: W,
     progress: &Progress,
 ) -> Result<(W, Written), BackupError> {
-    write_snapshot(source, (tables, Vec::new()), name, out, progress)
+    write_snapshot(source, (tables, Coverage::default()), name, out, progress)
 }
 
-/// Like [`write_backup`], and records in the header that the tables in `missing` were left out.
+/// Like [`write_backup`], with a coverage for the header.
 pub(crate) fn write_snapshot<W: Write>(
     source: &Source<'_>,
-    (tables, missing): (Option<&[String]>, Vec<String>),
+    (tables, coverage): (Option<&[String]>, Coverage),
     name: &str,
     out: W,
     progress: &Progress,
@@ -125,7 +125,7 @@ pub(crate) fn write_snapshot<W: Write>(
     let meta = new_meta(source.node, chosen.iter().map(|table| table.schema.name().to_owned()).collect());
     let moment = source.moment;
     let header = BackupHeader { clock: moment.clock(), created_ms: moment.time_ms(), id: source.id, meta };
-    let mut writer = BackupWriter::covering(name, out, &header, Coverage { scope: Scope::Node, missing })?;
+    let mut writer = BackupWriter::covering(name, out, &header, coverage)?;
     writer.piece_bytes = source.catalog.limits().allowed_piece_bytes();
     for table_snapshot in chosen {
         let database = table_snapshot.table.is_database();
@@ -153,20 +153,14 @@ pub(crate) fn missing_from(cut: &Cut) -> Vec<String> {
 
 /// Writes a cluster backup, as taken by `node`. Blocks on `out`.
 pub(crate) async fn write_cut<W: Write>(
-    cut: Cut,
+    (cut, coverage): (Cut, Coverage),
     (node, limits): (&str, &Limits),
     name: &str,
     out: W,
     progress: &Progress,
 ) -> Result<(W, Written), BackupError> {
     let labels = cut.tables.iter().map(|table| label(table.node.as_deref(), table.schema.name()));
-    let header = BackupHeader {
-        clock: 0,
-        created_ms: cut.time_ms,
-        id: random_id(),
-        meta: new_meta(node, labels.collect()),
-    };
-    let coverage = Coverage { scope: Scope::Cluster, missing: missing_from(&cut) };
+    let header = new_header(node, labels.collect(), cut.time_ms);
     let mut writer = BackupWriter::covering(name, out, &header, coverage)?;
     writer.piece_bytes = limits.allowed_piece_bytes();
     for table in cut.tables {
@@ -187,10 +181,15 @@ pub(crate) async fn write_cut<W: Write>(
 }
 
 /// Records the progress, and fails if the backup was cancelled.
-fn report(writer: &BackupWriter<impl Write>, progress: &Progress) -> Result<(), BackupError> {
+pub(crate) fn report(writer: &BackupWriter<impl Write>, progress: &Progress) -> Result<(), BackupError> {
     let written = writer.written();
     progress.note(written.rows, written.bytes);
     progress.check()
+}
+
+/// The header of a file whose tables come from several stores.
+pub(crate) fn new_header(node: &str, tables: Vec<String>, created_ms: u64) -> BackupHeader {
+    BackupHeader { clock: 0, created_ms, id: random_id(), meta: new_meta(node, tables) }
 }
 
 fn new_meta(node: &str, tables: Vec<String>) -> BackupMeta {

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::coverage::NewBackup;
 use crate::error::BackupError;
+use crate::past::Moment;
 use crate::restore::{Renaming, RestorePlan};
 use crate::service::Backups;
 
@@ -39,6 +40,8 @@ pub enum Task {
     FinishUpload(String),
     /// Restores one table of the named backup with [`Backups::restore_as`].
     RestoreAs(String, Renaming),
+    /// Writes a backup of an earlier moment with [`Backups::create_at`].
+    CreateAt(Moment),
 }
 
 /// The state of a job.
@@ -155,7 +158,8 @@ impl Backups {
     /// # Errors
     /// `Busy` if too many jobs are running.
     pub fn start(self: &Arc<Self>, task: Task) -> Result<Job, BackupError> {
-        let has_progress = matches!(task, Task::Create(_) | Task::Restore(..) | Task::RestoreAs(..));
+        let has_progress =
+            matches!(task, Task::Create(_) | Task::CreateAt(_) | Task::Restore(..) | Task::RestoreAs(..));
         let job = self.jobs().begin(task.what(), has_progress.then(JobProgress::default))?;
         let (own, id) = (self.clone(), job.id);
         self.runtime().spawn(async move {
@@ -193,6 +197,7 @@ impl Backups {
     async fn perform(self: &Arc<Self>, task: Task) -> Result<Value, BackupError> {
         match task {
             Task::Create(wanted) => self.create_with(wanted).await.map(as_json),
+            Task::CreateAt(moment) => self.create_at(moment).await.map(as_json),
             Task::Preview(name, plan) => self.preview(&name, plan).await.map(as_json),
             Task::FinishUpload(name) => self.finish_upload(&name).await.map(as_json),
             Task::Verify(name) => self.verify(&name).await.map(as_json),
@@ -214,6 +219,7 @@ impl Task {
             Self::Create(NewBackup { name, .. }) => {
                 name.as_ref().map_or_else(|| "backup".to_owned(), |name| format!("backup {name}"))
             }
+            Self::CreateAt(Moment { at, .. }) => format!("backup as of {at}"),
             Self::Preview(name, _) => format!("plan the restore of {name}"),
             Self::FinishUpload(name) => format!("upload {name}"),
             Self::Verify(name) => format!("verify {name}"),

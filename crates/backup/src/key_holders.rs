@@ -102,7 +102,7 @@ impl Backups {
     /// # Errors
     /// `NoKey` if this node has no key, but another member has one; `BadName`, `Exists`, `NoDirectory`, `Io`.
     pub(crate) async fn create_file(&self, name: &str) -> Result<Encrypting<Draft>, BackupError> {
-        let draft = self.backup_directory()?.create(name)?;
+        let draft = self.directory_for(name)?.create(name)?;
         if self.options.key.is_none() && self.is_in_cluster() {
             let reports = ask_all(self.catalog(), &Request::HasKey).await;
             let mut holders = self.update_key_holders(reports)?;

@@ -14,6 +14,7 @@
 //! | a node's backup service | `service.rs` |
 //! | cluster backups | `coverage.rs`, `cluster_schedule.rs`, `peers.rs`, `restore/homes.rs` |
 //! | encryption; uploads; S3 | `encryption.rs`, `key.rs`, `key_holders.rs`; `uploads.rs`; `offsite.rs` |
+//! | tables as of an earlier moment; the archive of changes | `past.rs`; `archive.rs` |
 //! | restores at the next start | `pending.rs` |
 //! | JSON lines and CSV | `text.rs` |
 //!
@@ -23,6 +24,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
+mod archive;
 mod backup_directory;
 mod catalog_backups;
 mod cluster_schedule;
@@ -39,6 +41,7 @@ mod listing;
 mod names;
 #[cfg_attr(not(feature = "s3"), path = "no_offsite.rs")]
 mod offsite;
+mod past;
 mod peers;
 mod pending;
 mod reader;
@@ -63,6 +66,7 @@ pub use key::BackupKey;
 pub use listing::BackupInfo;
 pub use names::{SCHEDULED, moment_text};
 pub use offsite::Offsite;
+pub use past::{Moment, PastBackup, PastTable};
 pub use pending::{PENDING_FILE, PendingRestore};
 pub use reader::{BackupReader, Part, RowBlock, Summary};
 pub use restore::{Mode, Obstacle, PlannedTable, Renaming, RestorePlan, Restored, RestoredTable, restore};

@@ -32,11 +32,22 @@ pub(crate) fn is_scheduled(node: &str, name: &str) -> bool {
 
 /// The time in the name of a scheduled backup of the node.
 pub(crate) fn scheduled_ms(node: &str, name: &str) -> Option<u64> {
-    let time = name.strip_prefix(&scheduled_prefix(node)).filter(|_| is_scheduled(node, name))?;
+    let rest = name.strip_prefix(SCHEDULED).filter(|_| is_scheduled(node, name))?;
+    series_and_time(rest).map(|(_, time_ms)| time_ms)
+}
+
+/// Splits a [`default_name`], which may be marked as partial.
+pub(crate) fn series_and_time(name: &str) -> Option<(&str, u64)> {
+    let name = name.strip_suffix(PARTIAL).unwrap_or(name);
+    let (series, time) =
+        name.split_at_checked(name.len().checked_sub(TIME_LEN)?).filter(|(_, time)| time.is_ascii())?;
     let [year, month, day, hour, minute, second, ms] =
         [0..4, 4..6, 6..8, 9..11, 11..13, 13..15, 16..TIME_LEN].map(|digits| &time[digits]);
     let time = humantime::parse_rfc3339(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}.{ms}Z"));
-    time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+    Some((
+        series.strip_suffix('-')?,
+        time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()?,
+    ))
 }
 
 /// Whether the name marks a scheduled backup from which some tables are missing.

@@ -33,6 +33,10 @@ impl Offsite {
         match self.0 {}
     }
 
+    pub(crate) async fn list_archive(&self) -> Result<Vec<BackupInfo>, BackupError> {
+        match self.0 {}
+    }
+
     pub(crate) async fn remove(&self, _: &str) -> Result<(), BackupError> {
         match self.0 {}
     }

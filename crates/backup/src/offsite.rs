@@ -7,6 +7,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig, WriteMultipart};
 
+use crate::archive;
 use crate::backup_directory::SUFFIX;
 use crate::error::BackupError;
 use crate::listing::BackupInfo;
@@ -101,7 +102,16 @@ impl Offsite {
 
     /// Lists the backups, each with the time of its upload.
     pub(crate) async fn list(&self) -> Result<Vec<BackupInfo>, BackupError> {
-        let listed = self.store.list_with_delimiter(Some(&self.prefix)).await.map_err(self.failed())?;
+        self.list_in(&self.prefix).await
+    }
+
+    /// Lists the files of the archive.
+    pub(crate) async fn list_archive(&self) -> Result<Vec<BackupInfo>, BackupError> {
+        self.list_in(&self.prefix.clone().join(archive::DIRECTORY)).await
+    }
+
+    async fn list_in(&self, directory: &Path) -> Result<Vec<BackupInfo>, BackupError> {
+        let listed = self.store.list_with_delimiter(Some(directory)).await.map_err(self.failed())?;
         let describe = |object: ObjectMeta| {
             Some(BackupInfo {
                 created_ms: u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0),
@@ -117,7 +127,9 @@ impl Offsite {
     }
 
     fn path(&self, name: &str) -> Path {
-        self.prefix.clone().join(format!("{name}{SUFFIX}"))
+        let prefix = self.prefix.clone();
+        let directory = if archive::is_archived(name) { prefix.join(archive::DIRECTORY) } else { prefix };
+        directory.join(format!("{name}{SUFFIX}"))
     }
 
     fn failed(&self) -> impl Fn(object_store::Error) -> BackupError {

@@ -39,6 +39,8 @@ pub(crate) enum Request {
     HasKey,
     /// The node with this name has a backup key.
     KeyHolder(String),
+    Archive,
+    ArchiveNames,
 }
 
 /// Another member of the cluster.
@@ -124,6 +126,8 @@ pub(crate) async fn serve(backups: Arc<Backups>, request: Vec<u8>) -> Option<Vec
         Request::Remove(name) => backups.remove(&name).await.map(as_json),
         Request::CountRows(table) => Ok(as_json(count_rows(backups.catalog(), &table).await)),
         Request::HasKey => Ok(as_json(backups.options.key.is_some())),
+        Request::Archive => Ok(as_json(backups.archive.lock().status.clone())),
+        Request::ArchiveNames => backups.archive_names().await.map(as_json),
         Request::KeyHolder(node) => backups.record_key_holder(node).await.map(as_json),
     };
     Some(encode(&reply.map_err(|cause| cause.to_string()), &contents))

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::archive::{self, ArchiveState};
 use crate::backup_directory::{BackupDirectory, Listed, decrypted};
 use crate::cluster_schedule::Duty;
 use crate::create::Progress;
@@ -53,6 +54,8 @@ pub struct BackupOptions {
     pub offsite: Option<Offsite>,
     /// Scheduled backups that are younger than this are never removed.
     pub keep_for: Duration,
+    /// Whether the node runs [`Backups::run_archive`], whose changes then continue its backups.
+    pub has_archive: bool,
 }
 
 /// The backups of one node.
@@ -65,7 +68,9 @@ pub struct Backups {
     pub(crate) options: BackupOptions,
     uploads: Uploads,
     pub(crate) duty: Mutex<Duty>,
+    pub(crate) archive: Mutex<ArchiveState>,
     backup_directory: Mutex<Option<BackupDirectory>>,
+    archive_directory: Mutex<Option<BackupDirectory>>,
     /// The single permit that the running operation holds, so that operations run one at a time.
     turn: Arc<Semaphore>,
     progress: Mutex<Arc<Progress>>,
@@ -112,7 +117,9 @@ impl Backups {
             options,
             uploads: Uploads::default(),
             duty: Mutex::default(),
+            archive: Mutex::default(),
             backup_directory: Mutex::default(),
+            archive_directory: Mutex::default(),
             turn: Arc::new(Semaphore::new(1)),
             progress: Mutex::default(),
             recorder: StatisticsRecorder::default(),
@@ -180,7 +187,7 @@ impl Backups {
     /// `Missing`, `BadName`, `NoDirectory`, `Io`.
     pub async fn remove(self: &Arc<Self>, name: &str) -> Result<(), BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
-        offload(&self.runtime, async move || own.backup_directory()?.remove(&name)).await
+        offload(&self.runtime, async move || own.directory_for(&name)?.remove(&name)).await
     }
 
     /// Cancels a running backup and waits for a running restore. No operation can start afterwards.
@@ -205,11 +212,29 @@ impl Backups {
     }
 
     pub(crate) fn backup_directory(&self) -> Result<BackupDirectory, BackupError> {
-        let mut backup_directory = mnemon_platform::lock_blocking(&self.backup_directory);
+        self.open_directory(&self.backup_directory, self.places.backups.as_deref())
+    }
+
+    pub(crate) fn archive_directory(&self) -> Result<BackupDirectory, BackupError> {
+        let path = self.places.backups.as_ref().map(|backups| backups.join(archive::DIRECTORY));
+        self.open_directory(&self.archive_directory, path.as_deref())
+    }
+
+    /// The directory in which a backup or a file of the archive belongs.
+    pub(crate) fn directory_for(&self, name: &str) -> Result<BackupDirectory, BackupError> {
+        if archive::is_archived(name) { self.archive_directory() } else { self.backup_directory() }
+    }
+
+    fn open_directory(
+        &self,
+        opened: &Mutex<Option<BackupDirectory>>,
+        path: Option<&Path>,
+    ) -> Result<BackupDirectory, BackupError> {
+        let mut backup_directory = mnemon_platform::lock_blocking(opened);
         if let Some(backup_directory) = &*backup_directory {
             return Ok(backup_directory.clone());
         }
-        let directory = self.places.backups.as_ref().ok_or(BackupError::NoDirectory)?;
+        let directory = path.ok_or(BackupError::NoDirectory)?;
         let opened = BackupDirectory::open(directory)?
             .with_key(self.options.key.clone())
             .with_owner(&self.node, self.places.data.as_deref());

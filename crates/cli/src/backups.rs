@@ -27,6 +27,10 @@ pub(crate) struct BackupFlags {
     #[arg(long, env = "MNEMON_BACKUP_KEEP_FOR", value_name = "SECONDS", default_value = "0", value_parser = seconds(..))]
     backup_keep_for: u64,
 
+    /// Keeps all changes beside the backups, so that `ctl restore --at` reaches any moment since the oldest one.
+    #[arg(long, env = "MNEMON_ARCHIVE")]
+    archive: bool,
+
     /// Scope of scheduled backups: cluster for one backup of all nodes, or node for one backup per node.
     #[arg(long, env = "MNEMON_BACKUP_SCOPE", value_name = "SCOPE", default_value = "cluster", value_parser = in_any_case::<Scope>)]
     backup_scope: Scope,
@@ -52,6 +56,7 @@ impl BackupFlags {
         node.backup_every(Duration::from_secs(self.backup_every))
             .backup_keep(self.backup_keep)
             .backup_keep_for(Duration::from_secs(self.backup_keep_for))
+            .archive(self.archive)
             .group_access(self.group_access)
             .backup_scope(self.backup_scope)
     }

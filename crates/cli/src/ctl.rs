@@ -8,6 +8,7 @@ mod changes;
 mod cluster;
 mod default_copies;
 mod forgetting;
+mod history;
 mod import;
 mod leaving;
 mod left_out;
@@ -145,7 +146,11 @@ enum CtlCommand {
         #[command(subcommand)]
         question: BackupCommand,
     },
-    /// Restores all or some tables of a backup.
+    /// Prints the changes of a table that keeps history.
+    Feed(history::FeedArgs),
+    /// Lists the recent changes of one key, newest first.
+    Versions(history::VersionsArgs),
+    /// Restores all or some tables of a backup, or as they were at an earlier moment.
     Restore(RestoreArgs),
     /// Writes a table to a file, as JSON lines or CSV, or all databases to a Redis RDB file.
     Export(ExportArgs),
@@ -240,6 +245,8 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             show(*output, &clients, |clients| list_clients(clients));
         }
         CtlCommand::Backup { question } => backup::run(question)?,
+        CtlCommand::Feed(wanted) => history::feed(wanted)?,
+        CtlCommand::Versions(wanted) => history::versions(wanted)?,
         CtlCommand::Restore(wanted) => restore::run(wanted)?,
         CtlCommand::Export(wanted) => transfer::export(wanted)?,
         CtlCommand::Import(wanted) => import::import(wanted)?,

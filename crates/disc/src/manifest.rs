@@ -36,6 +36,8 @@ pub struct CheckpointRef {
 impl CheckpointRef {
     /// Set in the table ID of a patch: a file that holds only the changes since the table's other file.
     pub const PATCH: u64 = 1 << 32;
+    /// Set in the table ID of a file that holds the table's recent changes instead of its rows.
+    pub const HISTORY: u64 = 1 << 33;
 
     /// Returns the checkpoint's file name.
     #[must_use]
@@ -66,7 +68,7 @@ pub struct Manifest {
     pub generation: u64,
     /// The first log entry that is not in the checkpoints. 1 means that the whole log is needed.
     pub log_from: u64,
-    /// The checkpoints, at most one complete file and one patch per table.
+    /// The checkpoints, at most one complete file, one patch and one history per table.
     pub checkpoints: Vec<CheckpointRef>,
     /// Caller-defined metadata, such as the schemas of all tables. At most [`MAX_META_BYTES`].
     pub meta: Vec<u8>,

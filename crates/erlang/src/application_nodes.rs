@@ -5,8 +5,8 @@ use mnemon_table::query::Query;
 use mnemon_term::{Record, Term};
 
 use crate::answer::{Answer, ErrorReply};
-use crate::system_table::SystemTable;
 use crate::tables::Tables;
+use mnemon_table::SystemTable;
 
 /// Handles `application_nodes`. Replies `{ok, [{Node, Type}]}`.
 pub(crate) async fn list(tables: &Tables) -> Result<Answer, ErrorReply> {

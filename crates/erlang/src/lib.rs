@@ -15,7 +15,7 @@
 //! | `service`, `functions` | the registered names and callable functions |
 //! | `client`, `encoded` | the other direction: a client that calls an Erlang node, and its terms |
 //! | `tables`, `read`, `write`, `search`, `page`, `transaction`, `subscriptions`, `sweeper`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
-//! | `locks`, `application_nodes`, `system_table` | state that the cluster keeps for the Erlang module |
+//! | `locks`, `application_nodes` | state that the cluster keeps for the Erlang module |
 //! | `conversation`, `snapshot` | requests that exchange many records with the client |
 //!
 //! Invariants:
@@ -55,6 +55,7 @@ mod error;
 mod frames;
 mod functions;
 mod handshake;
+mod history;
 mod job;
 mod locks;
 mod monitors;
@@ -81,7 +82,6 @@ mod signal;
 mod snapshot;
 mod subscriptions;
 mod sweeper;
-mod system_table;
 mod tables;
 mod transaction;
 mod write;

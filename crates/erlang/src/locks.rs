@@ -17,8 +17,8 @@ use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
 use crate::reason::Reason;
-use crate::system_table::SystemTable;
 use crate::tables::Tables;
+use mnemon_table::SystemTable;
 
 pub(crate) use lock::Lock;
 use lock::Resource;

@@ -15,7 +15,7 @@ use crate::reply::Reply;
 use crate::tables::{Tables, split_request};
 
 /// Requests whose purpose is to wait.
-const WAITING: [&str; 4] = ["events", "lock", "wait_for_tables", "continue"];
+const WAITING: [&str; 5] = ["events", "feed", "lock", "wait_for_tables", "continue"];
 /// Only the first steps of a transaction are counted.
 const STEPS_MAX: usize = 8;
 

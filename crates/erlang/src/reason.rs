@@ -7,6 +7,7 @@ use mnemon_table::TableError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     AlreadyExists,
+    BadCursor,
     BadQuery,
     BadRecord,
     BadRequest,
@@ -17,11 +18,13 @@ pub(crate) enum Reason {
     Deadlock,
     DiscFull,
     Failed,
+    HistoryLost,
     Loading,
     LockLost,
     Locked,
     Moved,
     NoCopy,
+    NoHistory,
     NoIndex,
     NoMemory,
     NoPermission,
@@ -56,6 +59,9 @@ impl Reason {
             TableError::BadQuery(_) => Self::BadQuery,
             TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => Self::ReadOnly,
             TableError::Protected(_) => Self::Protected,
+            TableError::NoHistory(_) => Self::NoHistory,
+            TableError::HistoryLost { .. } => Self::HistoryLost,
+            TableError::BadCursor { .. } => Self::BadCursor,
             TableError::NoIndex { .. } => Self::NoIndex,
             TableError::Unsupported { .. } => Self::Unsupported,
             TableError::TooLarge(_)
@@ -82,6 +88,7 @@ impl Reason {
     pub(crate) fn atom(self) -> &'static str {
         match self {
             Self::AlreadyExists => "already_exists",
+            Self::BadCursor => "bad_cursor",
             Self::BadQuery => "bad_query",
             Self::BadRecord => "bad_record",
             Self::BadRequest => "bad_request",
@@ -92,11 +99,13 @@ impl Reason {
             Self::Deadlock => "deadlock",
             Self::DiscFull => "disc_full",
             Self::Failed => "failed",
+            Self::HistoryLost => "history_lost",
             Self::Loading => "loading",
             Self::LockLost => "lock_lost",
             Self::Locked => "locked",
             Self::Moved => "moved",
             Self::NoCopy => "no_copy",
+            Self::NoHistory => "no_history",
             Self::NoIndex => "no_index",
             Self::NoMemory => "no_memory",
             Self::NoPermission => "no_permission",

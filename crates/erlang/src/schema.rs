@@ -15,8 +15,8 @@ use crate::answer::{Answer, ErrorReply};
 use crate::copies::Copies;
 use crate::read::parse_name;
 use crate::reason::Reason;
-use crate::system_table::SystemTable;
 use crate::tables::Tables;
+use mnemon_table::SystemTable;
 
 /// Executes a schema request. Returns `None` if the request is not one.
 ///

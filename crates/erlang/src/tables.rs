@@ -18,11 +18,12 @@ use crate::rights::Rights;
 use crate::subscriptions::{self, Subscriptions};
 use crate::transaction::open::OpenAttempts;
 use crate::write::Write;
-use crate::{application_nodes, locks, restore, schema, snapshot, transaction};
+use crate::{application_nodes, history, locks, restore, schema, snapshot, transaction};
 
 /// The names of the per-table requests, for error messages.
 const TABLE_REQUESTS: &str = "read, read_many, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
-                          all_keys, clear_table, table_info, page, subscribe, events";
+                          all_keys, clear_table, table_info, page, subscribe, events, feed, versions, reset_consumer, \
+                          change_table_history";
 /// The names of the requests that are not sent to a table, for error messages.
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, \
                                transaction_open, transaction_next, transaction_close, transaction_commit, transaction_begin, \
@@ -269,6 +270,9 @@ impl Tables {
             }
             "events" if args.len() == 1 => {
                 return subscriptions::poll(self, name, &args[0]).await.map(Reply::from);
+            }
+            "feed" | "versions" | "reset_consumer" | "change_table_history" => {
+                return Box::pin(history::request(self, name, verb, args)).await.map(Reply::from);
             }
             "clear_table" if args.is_empty() => {
                 self.writable(name, verb)?.clear().await?;

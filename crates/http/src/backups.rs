@@ -69,6 +69,19 @@ pub(crate) async fn create(
     }
 }
 
+/// `POST /api/v1/past-backups`
+pub(crate) async fn create_at(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Extension(audited): Extension<AuditedAction>,
+    body: Bytes,
+) -> Response {
+    match parsed(&body) {
+        Ok(moment) => start(&shared, &caller, &audited, Task::CreateAt(moment)).await,
+        Err(cause) => bad_body(&cause),
+    }
+}
+
 /// `POST /api/v1/backups/NAME/verify`
 pub(crate) async fn verify(
     State(shared): State<Shared>,

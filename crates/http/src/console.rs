@@ -67,7 +67,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The console's files: name, content type and content.
-const FILES: [(&str, &str, &str); 34] = [
+const FILES: [(&str, &str, &str); 35] = [
     ("alarms.md", "text/plain; charset=utf-8", include_str!("console/alarms.md")),
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
@@ -90,6 +90,7 @@ const FILES: [(&str, &str, &str); 34] = [
     ("logs.js", SCRIPT, include_str!("console/logs.js")),
     ("dialog.js", SCRIPT, include_str!("console/dialog.js")),
     ("editor.js", SCRIPT, include_str!("console/editor.js")),
+    ("versions.js", SCRIPT, include_str!("console/versions.js")),
     ("files.js", SCRIPT, include_str!("console/files.js")),
     ("health.js", SCRIPT, include_str!("console/health.js")),
     ("help.js", SCRIPT, include_str!("console/help.js")),

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::filter::FieldId;
+use crate::history::Watch;
 use crate::search::{Search, stale_key_order, with_comparisons};
 use crate::streams::{self, Objects, SortedQuery};
 use crate::{Error, Field, Filter, Table, Transaction, budget, skipping};
@@ -200,6 +201,19 @@ impl<T: Serialize + DeserializeOwned> Find<T> {
     /// Returns how the query would find its records, without reading any.
     pub fn explain(&self) -> Result<Explanation, Error> {
         self.table.untyped().explain_query(&self.to_query()?.limit(self.options.limit))
+    }
+
+    /// Returns the matching records, and then each record that enters, changes or leaves the result. The table must keep
+    /// [history](crate::history). It reads the whole table and all its changes, whatever the filter.
+    ///
+    /// # Errors
+    /// [`Error::BadQuery`] for a query with an order, a limit, a cursor or a transaction; [`Error::NoHistory`].
+    pub async fn watch(&self) -> Result<Watch<T>, Error> {
+        if self.is_sorted() || self.options.limit.is_some() || self.options.within.is_some() {
+            let cause = "a watched query can only have filters; sort or limit its records in the program";
+            return Err(Error::BadQuery(cause.to_owned()));
+        }
+        Watch::open(self.table.clone(), self.unsorted()?).await
     }
 
     fn at_most(&self, records: usize) -> usize {

@@ -101,6 +101,7 @@ mod encoded;
 mod field_info;
 mod filter;
 mod find;
+pub mod history;
 pub mod join;
 mod keys;
 mod layout;

@@ -346,6 +346,22 @@ impl Node {
         .await
     }
 
+    /// Makes a table or one of `db0`…`db15` keep its changes from now on, or changes the limits. `None` deletes the
+    /// history. See [`history`](crate::history).
+    ///
+    /// # Errors
+    /// [`Error::NoTable`]; [`Error::Unsupported`] for an eventual table; [`Error::Protected`] if a protected table would
+    /// keep less; [`Error::NeedsUpgrade`].
+    pub async fn set_history(
+        &self,
+        table: &str,
+        history: impl Into<Option<crate::history::History>>,
+    ) -> Result<(), Error> {
+        let (catalog, limits) = (&self.0.catalog, history.into().map(|history| history.0));
+        catalog.catch_up_if_unknown(table).await?;
+        audited(catalog, "set_history", table, catalog.admin().set_history(table, limits)).await
+    }
+
     /// Sets or removes the time to live of a table's future writes. Existing records keep their expiry. `ttl` is rounded
     /// up to whole milliseconds.
     ///

@@ -137,7 +137,7 @@ impl<T> Table<T> {
         is_needed.then(|| self.codec.current_layout(&self.table, schema).ok()).flatten()
     }
 
-    fn catalog(&self) -> Result<Arc<Catalog>, Error> {
+    pub(crate) fn catalog(&self) -> Result<Arc<Catalog>, Error> {
         Ok(self.catalog.upgrade().ok_or(StoreError::Closed)?)
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule};
 use mnemon_otp::ChildSpec;
+use mnemon_table::history::HistoryAlarms;
 use tokio::time::MissedTickBehavior;
 
 use crate::config::NodeBuilder;
@@ -16,6 +17,7 @@ use crate::error::NodeError;
 use crate::node_monitor::NodeMonitor;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl NodeBuilder {
     /// Sets the threshold of an alarm. Default: see `docs/reference/alarms.md` in the repository.
@@ -52,9 +54,9 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     let monitor = Arc::downgrade(monitor);
     let work = move |_| {
         let (looking, sharing) = (look(monitor.clone()), share_periodically(monitor.clone()));
-        let responding = responses::respond(monitor.clone());
+        let (responding, histories) = (responses::respond(monitor.clone()), check_histories(monitor.clone()));
         async move {
-            tokio::join!(looking, sharing, responding);
+            tokio::join!(looking, sharing, responding, histories);
         }
     };
     ChildSpec::process("alarms", "node::Alarms", work)
@@ -82,6 +84,16 @@ async fn look(monitor: Weak<NodeMonitor>) {
         if let Err(stopped) = mnemon_platform::spawn_blocking(check).await {
             tracing::error!(cause = %stopped, "alarm check failed; retrying at the next interval");
         }
+    }
+}
+
+/// Runs separately from the other checks, because it asks the tables' replicas.
+async fn check_histories(monitor: Weak<NodeMonitor>) {
+    let mut alarms = HistoryAlarms::default();
+    while let Some(catalog) = monitor.upgrade().map(|monitor| monitor.catalog.clone()) {
+        Box::pin(alarms.update(&catalog)).await;
+        drop(catalog);
+        tokio::time::sleep(HISTORY_INTERVAL).await;
     }
 }
 

@@ -20,6 +20,8 @@ use crate::node::Node;
 const DIRECTORY: &str = "backups";
 /// Default number of scheduled backups to retain.
 const KEEP: usize = 7;
+/// The interval of scheduled backups on a node that keeps the archive and names no other.
+const ARCHIVE_BACKUP_EVERY: Duration = Duration::from_hours(24);
 
 /// Backup settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +33,7 @@ pub(crate) struct BackupSettings {
     scope: Scope,
     key_file: Option<PathBuf>,
     url: Option<String>,
+    has_archive: bool,
 }
 
 impl Default for BackupSettings {
@@ -43,6 +46,7 @@ impl Default for BackupSettings {
             scope: Scope::default(),
             key_file: None,
             url: None,
+            has_archive: false,
         }
     }
 }
@@ -50,7 +54,7 @@ impl Default for BackupSettings {
 impl BackupSettings {
     /// The interval of scheduled backups.
     pub(crate) fn every(&self) -> Option<Duration> {
-        self.every
+        self.every.or(self.has_archive.then_some(ARCHIVE_BACKUP_EVERY))
     }
 
     /// The backup directory of a node with this data directory.
@@ -62,9 +66,9 @@ impl BackupSettings {
     /// `BadSetting`.
     pub(crate) fn check(&self, data: Option<&Path>) -> Result<(), NodeError> {
         let bad = |setting, cause: &str| Err(NodeError::BadSetting { setting, cause: cause.to_owned() });
-        if self.every.is_some() && self.directory.is_none() && data.is_none() {
+        if self.every().is_some() && self.directory.is_none() && data.is_none() {
             return bad(
-                "backup_every",
+                if self.every.is_some() { "backup_every" } else { "archive" },
                 "no backup location is configured; set backup_dir or a data directory",
             );
         }
@@ -81,7 +85,7 @@ impl BackupSettings {
         options.key =
             self.key_file.as_deref().map(BackupKey::read).transpose().map_err(bad("backup_key_file"))?;
         options.offsite = self.url.as_deref().map(Offsite::open).transpose().map_err(bad("backup_url"))?;
-        options.keep_for = self.keep_for;
+        (options.keep_for, options.has_archive) = (self.keep_for, self.has_archive);
         Ok(options)
     }
 }
@@ -120,6 +124,15 @@ impl NodeBuilder {
         self
     }
 
+    /// Keeps the changes of all strong tables beside the backups, so that they can be restored as of any moment since the
+    /// oldest scheduled one. It turns on history for those tables, and daily backups unless
+    /// [`backup_every`](Self::backup_every) is set. Default: off.
+    #[must_use]
+    pub fn archive(mut self, is_on: bool) -> Self {
+        self.backups.has_archive = is_on;
+        self
+    }
+
     /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
     /// Default: [`Scope::Cluster`].
     #[must_use]
@@ -148,7 +161,7 @@ impl NodeBuilder {
 /// The backups of a running node.
 pub(crate) struct NodeBackups {
     backups: Arc<Backups>,
-    /// The schedule, and the announcement of the key.
+    /// The schedule, the archive, and the announcement of the key.
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -191,13 +204,17 @@ impl NodeBackups {
     pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
         let (backups, scope) = (self.backups.clone(), settings.scope);
         self.tasks.push(tokio::spawn(backups.clone().announce_key()));
-        self.tasks.extend(settings.every.map(|every| {
+        self.tasks.extend(settings.has_archive.then(|| {
+            let (backups, disc) = (backups.clone(), disc.clone());
+            tokio::spawn(async move {
+                await_loading(disc).await;
+                backups.run_archive(scope).await;
+            })
+        }));
+        self.tasks.extend(settings.every().map(|every| {
             let schedule = Schedule { every, keep: settings.keep };
             tokio::spawn(async move {
-                if let Some(disc) = disc {
-                    // The loader reports its own errors.
-                    let _ = disc.loaded().await;
-                }
+                await_loading(disc).await;
                 match scope {
                     Scope::Cluster if backups.is_in_cluster() => backups.run_cluster_schedule(schedule).await,
                     _ => backups.run_schedule(schedule).await,
@@ -219,6 +236,13 @@ impl NodeBackups {
     /// Stops the background tasks.
     pub(crate) fn abort(&self) {
         self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+async fn await_loading(disc: Option<Arc<Disc>>) {
+    if let Some(disc) = disc {
+        // The loader reports its own errors.
+        let _ = disc.loaded().await;
     }
 }
 

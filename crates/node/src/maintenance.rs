@@ -32,6 +32,7 @@ fn expire(catalog: &Catalog) -> RetiredRows {
 
 fn end_subscriptions(catalog: &Catalog) -> RetiredRows {
     catalog.maintenance().end_subscriptions();
+    catalog.maintenance().maintain_histories();
     RetiredRows::default()
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mnemon_control::{Deletions, FormatLevel};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, is_data_file, volume};
 use mnemon_store::explicit_locks::LockQueues;
-use mnemon_store::{GroupId, GroupSnapshot, Store, StoreError, encoding};
+use mnemon_store::{GroupId, GroupSnapshot, Stamp, Store, StoreError, encoding};
 use serde::{Deserialize, Serialize};
 
 use crate::default_copies::DefaultCopies;
@@ -24,7 +24,7 @@ use crate::quarantine::Estimates;
 use crate::registry::ReplicaRegistry;
 use crate::snapshots::Writing;
 use crate::staging::Staging;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{Stamps, StateMachine};
 use crate::wire::{HardStateRecord, Voters};
 
 /// The format of [`SnapshotMeta`].
@@ -52,9 +52,12 @@ pub(crate) struct SnapshotMeta {
     /// The store's table metadata.
     #[serde(with = "serde_bytes")]
     pub(crate) tables: Vec<u8>,
-    /// The store's explicit locks. They are the last value of the metadata.
+    /// The store's explicit locks. They follow the values of the state machine.
     #[serde(skip)]
     pub(crate) locks: LockQueues,
+    /// The store's last stamp. It follows the locks, together with those of the transactions.
+    #[serde(skip)]
+    pub(crate) last_stamp: Stamp,
 }
 
 impl SnapshotMeta {
@@ -88,7 +91,9 @@ impl SnapshotMeta {
         bytes.extend(encode(&sources)?);
         // Only the main group knows the level.
         let default_copies = &self.machine.default_copies;
-        let has_locks = self.locks != LockQueues::default();
+        let stamps = self.machine.transactions.stamps(self.last_stamp);
+        let has_stamps = stamps != Stamps::default();
+        let has_locks = has_stamps || self.locks != LockQueues::default();
         let has_deletions = has_locks || *self.machine.deletions != Deletions::default();
         if self.machine.level >= FormatLevel::LOSSES
             || self.machine.has_forgotten_members
@@ -104,6 +109,9 @@ impl SnapshotMeta {
         }
         if has_locks {
             bytes.extend(encode(&self.locks)?);
+        }
+        if has_stamps {
+            bytes.extend(encode(&stamps)?);
         }
         Ok(bytes)
     }
@@ -126,7 +134,7 @@ impl SnapshotMeta {
 
 /// Reads the values that follow the first one in a snapshot's metadata.
 fn read_appended(
-    SnapshotMeta { machine, locks, .. }: &mut SnapshotMeta,
+    SnapshotMeta { machine, locks, last_stamp, .. }: &mut SnapshotMeta,
     mut rest: &[u8],
 ) -> Result<(), String> {
     let in_ram: BTreeSet<GroupId>;
@@ -147,6 +155,9 @@ fn read_appended(
     machine.default_copies = take_or_default(&mut rest)?;
     machine.deletions = Arc::new(take_or_default(&mut rest)?);
     *locks = take_or_default(&mut rest)?;
+    let stamps: Stamps = take_or_default(&mut rest)?;
+    machine.transactions.restore_stamps(&stamps);
+    *last_stamp = stamps.last;
     for (group, placed) in &mut machine.groups.placed {
         placed.failover = failovers.remove(group).unwrap_or_default();
         placed.sources = sources.remove(group).unwrap_or_default();
@@ -324,6 +335,7 @@ impl GroupDirectory {
             machine,
             tables: store.group_snapshot()?.tables().to_vec(),
             locks: LockQueues::default(),
+            last_stamp: Stamp::NONE,
         })
     }
 
@@ -351,6 +363,7 @@ impl GroupDirectory {
             machine: StateMachine::with_members(GroupId::MAIN, members),
             tables: store.group_snapshot()?.tables().to_vec(),
             locks: LockQueues::default(),
+            last_stamp: Stamp::NONE,
         })
     }
 
@@ -472,6 +485,7 @@ mod tests {
             machine,
             tables: Vec::new(),
             locks: LockQueues::default(),
+            last_stamp: Stamp::NONE,
         };
         assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
         let (locks, owner) = (ExplicitLocks::default(), Owner(vec![1].into()));

@@ -3,6 +3,7 @@
 use mnemon_control::{AttemptId, FormatLevel, JobChange};
 use mnemon_disc::log::Purpose;
 use mnemon_store::call::Declined;
+use mnemon_store::history::HistoryStep;
 use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::Step;
 use mnemon_store::{
@@ -118,6 +119,8 @@ pub(crate) enum Body<'a> {
     Effects(#[serde(borrow)] Commit<'a>),
     /// The reply to a call.
     Result(#[serde(borrow)] Result<&'a Bytes, Declined>),
+    /// Changes a table's history. From format level 19.
+    History(TableId, HistoryStep),
 }
 
 /// A step of a job in the main group. Only append variants.
@@ -142,6 +145,7 @@ impl Body<'_> {
             Self::Fill(_)
             | Self::Call(_)
             | Self::Table(_)
+            | Self::History(_, HistoryStep::Adopt { .. })
             | Self::JobStep(..)
             | Self::Job(JobChange::Submit(..)) => Purpose::Write,
             Self::Transaction(Step::Prepare { commit, .. } | Step::Decide { commit, .. }) => {
@@ -248,7 +252,7 @@ impl<'a> DecodedEntry<'a> {
             DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit) | Body::Effects(commit)) => {
                 is_quick(commit)
             }
-            DecodedBody::Other(Body::Result(_)) => true,
+            DecodedBody::Other(Body::Result(_) | Body::History(_, HistoryStep::Advance(_))) => true,
             DecodedBody::Other(Body::Transaction(
                 Step::Prepare { commit, .. } | Step::Decide { commit, .. },
             )) => Commit::decode(commit).is_ok_and(|commit| is_quick(&commit)),

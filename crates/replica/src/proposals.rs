@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mnemon_control::JobReply;
 use mnemon_store::call::{CallResult, Declined};
+use mnemon_store::two_phase::StepResult;
 use mnemon_store::{Applied, GroupId, StoreError, TableId};
 use tokio::sync::oneshot;
 
@@ -35,7 +36,7 @@ pub(crate) enum Answer {
     Group(Result<GroupId, StoreError>),
     Name(Option<(Claim, bool)>),
     Job(JobReply),
-    Step(bool),
+    Step(StepResult),
     Call(CallResult),
     /// The proposal waits for locks, and a later entry has its result.
     Queued,

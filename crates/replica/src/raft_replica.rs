@@ -11,9 +11,10 @@ use mnemon_derive::ThreadSafe;
 use mnemon_disc::log::{Purpose, Workers};
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::call::{CallResult, Declined};
+use mnemon_store::history::HistoryStep;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreError, TableOp, TableReplica, purpose_of,
+    SchemaChange, Store, StoreError, TableId, TableOp, TableReplica, purpose_of,
 };
 use parking_lot::Mutex;
 use serde_bytes::Bytes;
@@ -542,6 +543,10 @@ impl Replica for RaftReplica {
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
         self.propose_change(&Body::Schema(change.clone()))
+    }
+
+    fn change_history(&self, table: TableId, step: HistoryStep) -> CommitResult<Result<(), StoreError>> {
+        self.propose_change(&Body::History(table, step))
     }
 
     fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::group::WriteHold;
-use mnemon_store::two_phase::{Step, Unfinished};
+use mnemon_store::two_phase::{Step, StepResult, Unfinished};
 use mnemon_store::{
     Applied, CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError,
     TableId,
@@ -160,7 +160,7 @@ impl Group for RaftReplica {
         self.submit(self.applied(), None, &Body::Transaction(step))
     }
 
-    fn transact(&self, step: Step) -> CommitResult<Result<bool, StoreError>> {
+    fn transact(&self, step: Step) -> CommitResult<Result<StepResult, StoreError>> {
         self.propose_step(step)
     }
 

@@ -83,6 +83,7 @@ pub fn salvage_replica(
     let (store, mut machine) = (&shared.store, snapshot.machine.clone());
     machine.transactions.announce_writes(store);
     store.locks.install(snapshot.locks.clone());
+    store.last_stamp.install(snapshot.last_stamp);
     source.load(store, &directory)?;
     for copy in store.copies() {
         store.set_schema_version(&copy, copy.schema_version(), machine.is_sealed(copy.id()));
@@ -103,6 +104,7 @@ pub fn salvage_replica(
     let affected = machine.names.iter().filter(|(_, table)| is_cut || lost.affects(**table));
     let affected = affected.map(|(name, _)| name.clone()).collect();
     let groups = machine.groups.placed.keys().copied().collect();
+    store.restart_histories(index);
     let tables = store.group_snapshot()?;
     let checkpoints = store.write_snapshot(&tables, &[], directory.disc(), directory.node())?;
     let (voters, hard) = (Voters::first(&[own]), HardStateRecord { term, vote: 0, commit: index });
@@ -116,6 +118,7 @@ pub fn salvage_replica(
         machine,
         tables,
         locks: store.locks.save(),
+        last_stamp: store.last_stamp.get(),
         ..snapshot
     };
     directory.publish(1, checkpoints, rebuilt.to_bytes()?)?;

@@ -36,6 +36,7 @@ use guards::Guards;
 pub(crate) use guards::WriteLock;
 pub(crate) use proposers::ProposalNumbers;
 use recent_writes::RecentWrites;
+pub(crate) use transactions::Stamps;
 use transactions::Transactions;
 
 /// A replica's state apart from its rows. It is part of every snapshot.
@@ -216,7 +217,7 @@ impl StateMachine {
                             let applied = result.map(|(clock, outcome)| Applied {
                                 clock,
                                 outcomes: SmallVec::inline([outcome]),
-                                before: None,
+                                ..Applied::default()
                             });
                             results.push((proposal.number, Answer::Commit(applied)));
                         }
@@ -349,6 +350,7 @@ impl StateMachine {
             }
             Body::JobStep(attempt, step) => self.apply_step(to, (index, proposal.proposer), attempt, step),
             Body::Transaction(step) => self.transact(to, index, step).unwrap_or_else(Answer::Failed),
+            Body::History(table, step) => Answer::Schema(to.store.change_history(table, &step, self.time_ms)),
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
     }
@@ -504,5 +506,6 @@ mod tests {
         pin_postcard::<(Claims, Guards, RecentWrites, Jobs, FormatLevel, Transactions)>("snapshot_appended");
         pin_postcard::<Deletions>("snapshot_deletions");
         pin_postcard::<mnemon_store::explicit_locks::LockQueues>("snapshot_locks");
+        pin_postcard::<Stamps>("snapshot_stamps");
     }
 }

@@ -52,7 +52,8 @@ pub(crate) struct SendSnapshotJob {
     pub(crate) message: Message,
     pub(crate) transfer: u64,
     snapshot: Vec<u8>,
-    tables: Vec<(TableFiles, SavedTable)>,
+    /// The rows and the histories, each with the table ID and the clock of its file at the receiver.
+    tables: Vec<((u64, u64), SavedTable)>,
     /// The tables that a disk-only replica has saved as trees.
     trees: Vec<SavedRows>,
 }
@@ -72,8 +73,13 @@ impl SendSnapshotJob {
         if snapshot.index != message.get_snapshot().get_metadata().index {
             return Err(GroupError::SnapshotSuperseded);
         }
-        let open = |of: TableFiles| Ok((of, of.open(&**directory.disc(), directory.node())?));
-        let tables = TableFiles::list(&manifest.checkpoints).map(open).collect::<Result<_, StoreError>>()?;
+        let open = |(table, of): (u64, TableFiles)| {
+            Ok(((table, of.clock()), of.open(&**directory.disc(), directory.node())?))
+        };
+        let rows = TableFiles::list(&manifest.checkpoints).map(|of| (u64::from(of.table().0), of));
+        let histories = manifest.checkpoints.iter().filter(|file| file.table & CheckpointRef::HISTORY != 0);
+        let files = rows.chain(histories.map(|file| (file.table, TableFiles::from(*file))));
+        let tables = files.map(open).collect::<Result<_, StoreError>>()?;
         let (snapshot, trees) = if store.is_disc_only() {
             let (exported, trees) = store.export_snapshot(&snapshot.tables)?;
             snapshot.tables = exported;
@@ -88,8 +94,7 @@ impl SendSnapshotJob {
         let transfer = self.transfer;
         let sender = PartSender { links, to: MemberId(self.message.to), transfer, limits };
         sender.send(&Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&self.snapshot)) })?;
-        for (of, checkpoint) in &self.tables {
-            let (table, clock) = (u64::from(of.table().0), of.clock());
+        for &((table, clock), ref checkpoint) in &self.tables {
             sender.send(&Part::Rows { transfer, table, clock, rows: Vec::new() })?;
             for number in 0..checkpoint.blocks() {
                 let sent = checkpoint.read_block(number, |rows| sender.send_rows((table, clock), rows));
@@ -333,6 +338,7 @@ mod tests {
                 age: 0,
                 machine: StateMachine::default(),
                 locks: Default::default(),
+                last_stamp: Default::default(),
                 tables: Vec::new(),
             };
             let meta = meta.to_bytes().unwrap();

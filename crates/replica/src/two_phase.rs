@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_store::two_phase::Step;
+use mnemon_store::two_phase::{Step, StepResult};
 use mnemon_store::{CommitResult, GuardedChange, SchemaChange, StoreError, TableId};
 
 use crate::entry::Body;
@@ -15,12 +15,12 @@ const FINISH_WITHIN_MS: u64 = 4_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl RaftReplica {
-    pub(crate) fn propose_step(&self, step: Step) -> CommitResult<Result<bool, StoreError>> {
+    pub(crate) fn propose_step(&self, step: Step) -> CommitResult<Result<StepResult, StoreError>> {
         let proposed = self.propose(self.applied(), &Body::Transaction(step));
         CommitResult::Later(Box::pin(async move {
             match proposed?.await {
-                Ok(Answer::Step(flag)) => Ok(flag),
-                Ok(Answer::Commit(applied)) => applied.map(|_| true),
+                Ok(Answer::Step(result)) => Ok(result),
+                Ok(Answer::Commit(applied)) => applied.map(|applied| Some(applied.stamp)),
                 Ok(Answer::Failed(cause)) => Err(cause),
                 _ => Err(ended()),
             }

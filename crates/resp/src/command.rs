@@ -50,6 +50,7 @@ mod table;
 pub(crate) mod table_backup;
 mod table_changes;
 mod table_conflicts;
+mod table_history;
 mod table_join;
 mod table_query;
 mod table_row;

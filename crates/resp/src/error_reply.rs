@@ -59,6 +59,10 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::BadQuery(_) => "BADQUERY",
         TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => "READONLY",
         TableError::Protected(_) => "PROTECTED",
+        TableError::NoHistory(_) => "NOHISTORY",
+        TableError::HistoryLost { .. } => "HISTORYLOST",
+        TableError::BadCursor { .. } => "BADCURSOR",
+        TableError::ConsumerMoved { .. } => "CONSUMERMOVED",
         TableError::NoIndex { .. } => "NOINDEX",
         TableError::JoinTooLarge(_)
         | TableError::SearchTooLarge(_)

@@ -14,6 +14,7 @@ mod counters;
 pub(crate) mod durability;
 pub(crate) mod events;
 mod expiry;
+pub(crate) mod feeds;
 mod fetches;
 pub(crate) mod leftovers;
 mod linearizability;
@@ -96,6 +97,9 @@ pub enum Invariant {
     ConnectionOrder,
     /// No two rows have the same value in a unique index.
     Uniqueness,
+    /// A feed has each change once and in order on all replicas, or reports a loss that has a cause. No change appears at a
+    /// closed stamp, and a consumer counts each once.
+    Feeds,
     /// Durable servers apply each call, message and timer once and in order, and perform each effect at least once.
     Servers,
 }

@@ -117,6 +117,16 @@ fn skipped(reason: &str) -> Done {
 }
 
 impl Operation {
+    /// Whether a table may begin another history without losing rows.
+    pub(crate) fn may_end_history(&self) -> bool {
+        use {NodeOperation as Nodes, TableOperation as Table};
+        matches!(
+            self,
+            Self::Table(_, Table::Recreate(_) | Table::Transform | Table::Restore { .. })
+                | Self::Nodes(Nodes::Recover | Nodes::RestoreAll)
+        )
+    }
+
     /// The names of all kinds of operation.
     pub const KINDS: &[&str] = &{
         let mut all = [""; TableOperation::KINDS.len() + NodeOperation::KINDS.len()];

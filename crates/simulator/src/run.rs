@@ -22,7 +22,7 @@ use crate::scripts::{
     stalled_requests, stalled_switch, turnover, two_copies, wrong_directories,
 };
 use crate::timeline::{self, NodeLogs, note};
-use crate::workloads::{TableClient, Workload, subscriptions};
+use crate::workloads::{TableClient, Workload, feeds, subscriptions};
 use crate::{schedule, shop};
 
 /// How long the clients keep working after the last operation or fault.
@@ -276,6 +276,13 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
             subscribers.spawn_local(subscriptions::subscribe(cluster.clone(), table, node, received.clone()));
         }
     }
+    let mut readers = JoinSet::new();
+    for table in (0..cluster.tables.len()).filter(|_| cluster.scenario.workloads.contains(&Workload::History))
+    {
+        if !cluster.tables[table].is_eventual() {
+            readers.spawn_local(feeds::Reader::new(cluster, table).run(is_over.clone()));
+        }
+    }
     let watcher = spawn_local(alarms::watch(cluster.clone()));
     spawn_local(membership::confirm_replacements(cluster.clone()));
     schedule::run(cluster).await;
@@ -289,6 +296,9 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
     watcher.abort();
 
     note("run", "the clients have stopped");
+    for reader in readers.join_all().await {
+        reader.check().await;
+    }
     invariants::check_history(cluster);
     for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
         if let Some(keys) = convergence::check(cluster, index).await {

@@ -2,6 +2,7 @@
 
 pub(crate) mod bank;
 mod counters;
+pub(crate) mod feeds;
 mod handles;
 mod lists;
 mod pipelines;
@@ -63,6 +64,8 @@ pub enum Workload {
     Tickets,
     /// Like `Bank`, but some transfers read their accounts under explicit locks.
     Locks,
+    /// Follows the feed of each strong table, reads it again, consumes it, and adds up the banks at earlier stamps.
+    History,
     /// Calls durable servers. It excludes all other workloads, and has its own [scenarios](crate::Scenario::for_servers).
     Servers,
 }
@@ -78,7 +81,7 @@ impl Workload {
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
             Self::ClosureTransactions | Self::Tickets => table.database().is_none() && !table.is_eventual(),
             Self::SpreadLists | Self::Bank | Self::Locks | Self::Pipelines => !table.is_eventual(),
-            Self::Subscriptions | Self::Servers => false,
+            Self::Subscriptions | Self::History | Self::Servers => false,
         }
     }
 }
@@ -199,7 +202,7 @@ impl TableClient {
             Workload::HandleRegisters => self.access_register(number, is_write).await,
             Workload::Fetches if is_write => self.invalidate().await,
             Workload::Fetches => self.fetch().await,
-            Workload::Subscriptions | Workload::Servers => Ok(()),
+            Workload::Subscriptions | Workload::History | Workload::Servers => Ok(()),
         }
     }
 

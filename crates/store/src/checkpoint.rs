@@ -24,6 +24,7 @@ use crate::encoding;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::gate::Damage;
+use crate::history::Histories;
 use crate::index_id::IndexId;
 use crate::journal::Journal;
 use crate::schema_job::SchemaJob;
@@ -287,11 +288,13 @@ impl Store {
         }
         // The image may show a part of a switch, so the sync must include that entry.
         let mut image = self.image(&snapshot, change);
+        let histories = Histories::of(copies.iter().filter(|copy| kept(copy).is_some()));
         keep_spares(directory, &copies, report.holds_log, &mut image, &mut refs)?;
+        let mut files = Vec::from_iter(refs.iter().flat_map(|table| table.files()));
+        files.extend(histories.write(&directory.manifest().checkpoints, &disc, directory.node())?);
         journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         job.decide()?;
-        let meta = image.encode()?;
-        publish(directory, log_from, &refs, &meta)?;
+        publish(directory, log_from, files, &histories.append_headers(image.encode()?)?)?;
         Ok(PublishedCheckpoint { report, image, log_from, skipped_tables })
     }
 
@@ -425,10 +428,9 @@ fn save_tables(
 fn publish(
     directory: &mut DataDirectory,
     log_from: u64,
-    tables: &[TableFiles],
+    files: Vec<CheckpointRef>,
     meta: &[u8],
 ) -> Result<(), StoreError> {
-    let files = Vec::from_iter(tables.iter().flat_map(|table| table.files()));
     let published = with_reserve(directory, |directory| {
         directory.publish(log_from, files.clone(), meta.to_vec()).map_err(failed)
     });

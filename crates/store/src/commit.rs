@@ -15,6 +15,7 @@ use crate::index_id::IndexId;
 use crate::op::{Bytes, Op, OpError, Outcome};
 use crate::receipts::{ReplySource, RequestId};
 use crate::snapshot::Snapshot;
+use crate::stamp::Stamp;
 
 /// A key that was read, and its version at that time.
 pub type Seen = (Box<[u8]>, u64);
@@ -133,6 +134,14 @@ pub enum Check<'a> {
         /// The transaction's own locks.
         holder: Option<Box<Holder>>,
     },
+    /// The commit is part of a transaction over several groups, and has this stamp. In a
+    /// [`Decide`](crate::two_phase::Step::Decide), it is the lowest that the primary may choose. From format level 19.
+    Stamp {
+        /// Any table of the commit.
+        table: TableId,
+        /// The stamp.
+        stamp: Stamp,
+    },
 }
 
 /// The table that a [`Check::Successor`] replaces.
@@ -167,10 +176,17 @@ impl Check<'_> {
             | Self::Pipeline { table, .. }
             | Self::Listing { table, .. }
             | Self::Locks { table, .. }
+            | Self::Stamp { table, .. }
             | Self::Successor { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }
+    }
+
+    /// The stamp, if this is a [`Check::Stamp`].
+    #[must_use]
+    pub fn stamp(&self) -> Option<Stamp> {
+        if let Self::Stamp { stamp, .. } = self { Some(*stamp) } else { None }
     }
 
     /// The key that was read, if this is a key check.
@@ -277,6 +293,8 @@ pub struct Applied {
     pub outcomes: SmallVec<Result<Outcome, OpError>, 1>,
     /// Present if the commit set `with_before`.
     pub before: Option<Box<Before>>,
+    /// The stamp that the other groups of a decided transaction must use.
+    pub stamp: Stamp,
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ use crate::row::Row;
 use crate::row_guard::{CommitContext, LockedIndexes, RowGuard};
 use crate::rows::{HashedKey, Rows};
 use crate::shard::ClearedShard;
+use crate::stamp::Stamp;
 use crate::store::{Store, Tables};
 
 /// The replicas that a commit touches, sorted by table ID, which is the lock order.
@@ -136,28 +137,28 @@ impl Store {
             self.announce_snapshot();
         }
         if commit.ops.iter().all(|op| op.op.is_read()) {
-            let reads = commit.ops.iter().zip(&locations.ops);
-            let outcomes = reads.map(|(op, location)| Ok(held.read(op, *location, commit.time_ms))).collect();
-            let clock = self.clock();
-            let before = commit.with_before.then(|| Box::new(self.before(clock, Vec::new())));
-            return Ok((Applied { clock, outcomes, before }, None));
+            return Ok((self.apply_reads(commit, &locations, &held), None));
         }
         let subscribed = locations.copies.iter().any(|copy| copy.is_subscribed());
-        let sequence = self.sequence(subscribed);
+        let has_history = locations.copies.iter().any(|copy| copy.history.is_recording());
+        let sequence = self.sequence(subscribed || has_history);
         let mut context = self.context(commit.time_ms);
+        context.recording = has_history.then(|| self.begin_recording(Some(commit), commit.time_ms));
         context.report_all = commit.with_before;
         context.large = large;
-        let logged = match pending_entry.map(|entry| entry.note(context.version)).transpose() {
-            Ok(logged) => logged.flatten(),
-            Err(error) => {
-                if commit.with_before {
-                    // Open and close the snapshot that `announce_snapshot` registered. Otherwise it would stay
-                    // in the "opening" state forever.
-                    drop(self.before(context.version, Vec::new()));
+        let logged =
+            match pending_entry.map(|entry| entry.note_stamped(context.version, context.stamp())).transpose()
+            {
+                Ok(logged) => logged.flatten(),
+                Err(error) => {
+                    if commit.with_before {
+                        // Open and close the snapshot that `announce_snapshot` registered. Otherwise it would stay
+                        // in the "opening" state forever.
+                        drop(self.before(context.version, Vec::new()));
+                    }
+                    return Err(error);
                 }
-                return Err(error);
-            }
-        };
+            };
         locations.copies.iter().for_each(|copy| copy.record_filling(context.version));
         let (mut cleared, mut changes, mut outcomes) = (Vec::new(), Vec::new(), SmallVec::new());
         for (place, (op, location)) in commit.ops.iter().zip(&locations.ops).enumerate() {
@@ -173,7 +174,7 @@ impl Store {
         if !subscribed {
             context.changes.clear();
         }
-        self.publish(sequence, &mut context);
+        self.publish(sequence, &mut context, &locations.copies);
         held.release(&loaded_keys);
         drop((held, long));
         if any_disc_only {
@@ -181,7 +182,21 @@ impl Store {
         }
         // All locks are released. Large rows that the commit replaced are freed when this function returns.
         ClearedShard::free(cleared);
-        Ok((Applied { clock: context.version, outcomes, before }, logged))
+        Ok((Applied { clock: context.version, outcomes, before, stamp: Stamp::NONE }, logged))
+    }
+
+    /// Applies a commit that writes nothing.
+    fn apply_reads(
+        &self,
+        commit: &Commit<'_>,
+        locations: &RowLocations<'_>,
+        held: &LockSet<'_, '_>,
+    ) -> Applied {
+        let reads = commit.ops.iter().zip(&locations.ops);
+        let outcomes = reads.map(|(op, location)| Ok(held.read(op, *location, commit.time_ms))).collect();
+        let clock = self.clock();
+        let before = commit.with_before.then(|| Box::new(self.before(clock, Vec::new())));
+        Applied { clock, outcomes, before, stamp: Stamp::NONE }
     }
 
     /// Reads the commit's disk-only rows and waits for write buffer space for its changes.
@@ -303,6 +318,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Definition { .. }
                 | Check::Locked { .. }
                 | Check::Locks { .. }
+                | Check::Stamp { .. }
                 | Check::Request { .. }
                 | Check::Pipeline { .. }
                 | Check::Successor { .. }
@@ -341,7 +357,13 @@ impl LockSet<'_, '_> {
                 commit.checks.iter().zip(&locations.checks).filter(|(_, location)| location.copy == place);
             let is_cleared = ops.all(|(op, _)| matches!(op.op, Op::Clear))
                 && checks.all(|(check, _)| {
-                    matches!(check, Check::Schema { .. } | Check::SchemaEpoch { .. } | Check::Locks { .. })
+                    matches!(
+                        check,
+                        Check::Schema { .. }
+                            | Check::SchemaEpoch { .. }
+                            | Check::Locks { .. }
+                            | Check::Stamp { .. }
+                    )
                 });
             if copy.is_loading() || !is_cleared {
                 return Err(refusal);
@@ -502,6 +524,10 @@ impl LockSet<'_, '_> {
         cleared: &mut Vec<ClearedShard>,
     ) -> Outcome {
         let copy = self.copies[place];
+        if let Some(recording) = &mut context.recording {
+            let shards = (0..copy.shard_count()).filter_map(|number| self.shards.get(place, number));
+            recording.clear(copy, &Vec::from_iter(shards));
+        }
         let mut count = 0;
         for number in 0..copy.shard_count() {
             if let Some(shard) = self.shards.get_mut(place, number) {

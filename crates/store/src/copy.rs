@@ -21,6 +21,7 @@ use crate::filling::Filling;
 use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
+use crate::history::HistoryCell;
 use crate::index::Index;
 use crate::index_id::IndexId;
 use crate::key_waiters::KeyWaiters;
@@ -117,6 +118,8 @@ pub struct TableReplica {
     pub(crate) leases_taken: AtomicU64,
     /// Clients that block until an element is added under a key.
     pub(crate) arrivals: KeyWaiters,
+    /// The recent changes.
+    pub(crate) history: HistoryCell,
     /// The on-disk rows of a disk-only table.
     pub(crate) disc_table: Option<Box<DiscOnlyTable>>,
 }
@@ -167,6 +170,7 @@ impl TableReplica {
             swaps: Swaps::default(),
             leases_taken: AtomicU64::new(0),
             arrivals: KeyWaiters::default(),
+            history: HistoryCell::default(),
             disc_table: None,
         }
     }
@@ -413,7 +417,7 @@ impl TableReplica {
     #[must_use]
     #[inline]
     pub fn is_over_bounds(&self) -> bool {
-        self.is_bounded() && self.is_over_bounds_without(0, 0)
+        self.is_bounded() && self.is_over_bounds_without(0, 0) && !self.history.is_receiving()
     }
 
     /// Whether the replica would still exceed its bounds after removing `rows` rows of `bytes` bytes in total.
@@ -433,6 +437,9 @@ impl TableReplica {
     /// Returns the rows of one shard that have expired at `now_ms`, earliest first.
     #[must_use]
     pub fn due(&self, shard: usize, now_ms: u64, limit: usize) -> Vec<Row> {
+        if self.history.is_receiving() {
+            return Vec::new();
+        }
         if self.disc_table.is_some() {
             // Unreadable disk rows cannot be deleted either. Their readers get the error.
             return self.due_disc_only(now_ms, limit).unwrap_or_default();

@@ -24,6 +24,20 @@ pub enum Cause {
     Clear,
 }
 
+impl Cause {
+    /// The word that clients receive.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Write => "write",
+            Self::Delete => "delete",
+            Self::Expired => "expired",
+            Self::Evicted => "evicted",
+            Self::Clear => "clear",
+        }
+    }
+}
+
 /// The forms in which commits report the changes of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reporting {

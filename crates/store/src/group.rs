@@ -19,7 +19,7 @@ use crate::record_shape::RecordShape;
 use crate::replica::{CommitResult, Replica};
 use crate::snapshot::Snapshot;
 use crate::store::Store;
-use crate::two_phase::{Step, Unfinished};
+use crate::two_phase::{Step, StepResult, Unfinished};
 
 /// The maximum size of an encoded commit in a Raft group.
 pub const MAX_COMMIT_BYTES: usize = 32 << 20;
@@ -178,8 +178,8 @@ pub trait Group: Replica {
         CommitResult::Ready(Err(StoreError::Closed))
     }
 
-    /// Proposes a step of a two-phase commit. The result is `true`, unless the step defines another one.
-    fn transact(&self, _step: Step) -> CommitResult<Result<bool, StoreError>> {
+    /// Proposes a step of a two-phase commit. The result is "yes", unless the step defines another one.
+    fn transact(&self, _step: Step) -> CommitResult<Result<StepResult, StoreError>> {
         CommitResult::Ready(Err(StoreError::Closed))
     }
 

@@ -19,6 +19,7 @@ use crate::copy::TableReplica;
 use crate::encoding;
 use crate::error::StoreError;
 use crate::event::{Batch, Change, TableId};
+use crate::history::{Headers, Histories};
 use crate::recovery::{Loading, TableLoad};
 use crate::replica::OpResult;
 use crate::schema_job::SchemaJob;
@@ -32,6 +33,7 @@ const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 pub struct GroupSnapshot {
     snapshot: Snapshot,
     copies: Vec<Arc<TableReplica>>,
+    histories: Histories,
     tables: Vec<u8>,
 }
 
@@ -85,8 +87,9 @@ impl Store {
         let image = StoreImage { clock: self.clock(), time_ms: self.now_ms(), tables };
         // Commits check these clocks, so all replicas need the same ones. Older versions ignore trailing bytes.
         let swap_clocks: Vec<u64> = copies.iter().map(|copy| copy.swapped()).collect();
-        let tables = encoding::append(&swap_clocks, image.encode()?)?;
-        Ok(GroupSnapshot { snapshot: self.snapshot(SNAPSHOT_TTL_MS), copies, tables })
+        let histories = Histories::of(&copies);
+        let tables = histories.append_headers(encoding::append(&swap_clocks, image.encode()?)?)?;
+        Ok(GroupSnapshot { snapshot: self.snapshot(SNAPSHOT_TTL_MS), copies, histories, tables })
     }
 
     /// Writes the tables that have changed since `known` was written, and returns the checkpoints of all
@@ -125,7 +128,8 @@ impl Store {
             written => written?,
         });
         saved.sort_by_key(TableFiles::table);
-        Ok(saved.into_iter().flat_map(TableFiles::files).collect())
+        let histories = image.histories.write(known, disc, node)?;
+        Ok(saved.into_iter().flat_map(TableFiles::files).chain(histories).collect())
     }
 
     /// Replaces all tables with the tables of a snapshot whose rows are in the directory. Tables that remain
@@ -141,10 +145,11 @@ impl Store {
         directory: &DataDirectory,
     ) -> Result<Loading, StoreError> {
         let (image, rest) = StoreImage::decode_prefix(tables)?;
-        let swap_clocks: Vec<u64> = match rest {
-            [] => Vec::new(),
-            rest => encoding::decode(rest).map_err(StoreError::Encoding)?,
+        let (swap_clocks, rest): (Vec<u64>, _) = match rest {
+            [] => (Vec::new(), rest),
+            rest => encoding::take(rest).map_err(StoreError::Encoding)?,
         };
+        let histories = Headers::decode(rest)?;
         self.expire_snapshots();
         self.reserve_generations(&image, directory.node());
         for copy in self.copies() {
@@ -162,8 +167,9 @@ impl Store {
             copy.last_logged.store(checkpoint.map_or(0, |of| of.clock()), Ordering::SeqCst);
             drop(copy.take_filling());
             copy.swaps.reset(swap_clocks.get(position).copied().unwrap_or(0));
-            let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
+            let mut load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();
+            load.history = histories.install(&copy, checkpoints);
             if table.rows.is_some_and(|generation| generation > 0) {
                 copy.shards.iter().for_each(|shard| shard.write().rows.record_removals(image.clock));
             } else {

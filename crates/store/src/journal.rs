@@ -18,9 +18,11 @@ use crate::commit::Commit;
 use crate::copy::TableReplica;
 use crate::durability::Durability;
 use crate::error::StoreError;
-use crate::event::Cause;
+use crate::event::{Cause, TableId};
+use crate::history::HistoryStep;
 use crate::op::Op;
 use crate::replica::SchemaChange;
+use crate::stamp::Stamp;
 use crate::store::Store;
 use entry::{EntryRef, OpRef};
 
@@ -142,6 +144,17 @@ impl Journal {
         self.reserve(SmallVec::new(), &EntryRef::Schema(change), Durability::Commit, purpose)
     }
 
+    /// Prepares the log entry for a step of a table's history.
+    pub(crate) fn begin_history(
+        &self,
+        table: TableId,
+        step: &HistoryStep,
+    ) -> Result<PendingEntry<'_>, StoreError> {
+        let has_changes = matches!(step, HistoryStep::Adopt { .. } | HistoryStep::Save { .. });
+        let purpose = if has_changes { Purpose::Write } else { Purpose::Delete };
+        self.reserve(SmallVec::new(), &EntryRef::History { table, step }, Durability::Commit, purpose)
+    }
+
     /// Prepares the log entry for [`Store::switch`]. `copies` are the replicas that `swaps` refers to. The switch of a
     /// single table uses the kinds of entries that earlier versions can read.
     ///
@@ -173,7 +186,7 @@ impl Journal {
         purpose: Purpose,
     ) -> Result<PendingEntry<'j>, StoreError> {
         let bytes = entry::encode(entry)?;
-        let reserved = self.log.reserve_for(purpose, bytes.len(), SPACE_WAIT_TIMEOUT);
+        let reserved = self.log.reserve_for(purpose, bytes.len() + entry::STAMP_LEN, SPACE_WAIT_TIMEOUT);
         let reservation = reserved.map_err(|cause| match cause {
             DiscError::Busy { .. } | DiscError::Stalled => StoreError::DiscBusy(cause.to_string()),
             cause => failed(cause),
@@ -241,8 +254,14 @@ impl PendingEntry<'_> {
     ///
     /// # Errors
     /// `Disc`. The commit must then not be applied.
-    pub(crate) fn note(mut self, clock: u64) -> Result<Appended, StoreError> {
+    pub(crate) fn note(self, clock: u64) -> Result<Appended, StoreError> {
+        self.note_stamped(clock, Stamp::NONE)
+    }
+
+    /// Like `note`, for a commit that may have a stamp.
+    pub(crate) fn note_stamped(mut self, clock: u64, stamp: Stamp) -> Result<Appended, StoreError> {
         entry::set_clock(&mut self.bytes, clock);
+        entry::append_stamp(&mut self.bytes, stamp);
         for copy in &self.copies {
             // Update `last_logged` before appending. At worst, this causes a redundant checkpoint of the table;
             // the opposite order could skip a necessary one.

@@ -59,6 +59,12 @@ impl Limits {
         self.allows_pieces.load(Ordering::Relaxed).then(|| self.piece_bytes())
     }
 
+    /// The size of the largest change in a history. A commit can hold it together with a batch of small ones.
+    #[must_use]
+    pub fn change_bytes(&self) -> usize {
+        self.commit_bytes() / 2
+    }
+
     /// Whether a commit of a replicated group can write this row, together with a batch of small rows.
     #[must_use]
     pub fn fits_in_commit(&self, row: &Row) -> bool {

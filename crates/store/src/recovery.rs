@@ -13,6 +13,7 @@ mod swap;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mnemon_disc::log::{Content, Location, Opened, Record};
@@ -28,13 +29,16 @@ pub use snapshot_salvage::DamagedSnapshot;
 use crate::checkpoint::patch::TableFiles;
 use crate::checkpoint::{CARRIED_STREAM, StoreImage, TableImage, failed};
 use crate::commit::TableOp;
+use crate::copy::TableReplica;
 use crate::disc_only::{Meta, OpenedTree};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::history::{Headers, HistoryStep};
 use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
 use crate::replica::SchemaChange;
+use crate::stamp::Stamp;
 use crate::store::Store;
 
 /// A recovered table.
@@ -50,6 +54,8 @@ pub struct Recovered {
 /// State collected while replaying the log.
 #[derive(Default)]
 struct Replay {
+    /// For each disk-only table, the last stamp of a logged commit that its tree has already.
+    flushed_stamps: HashMap<TableId, Stamp>,
     checkpoints: HashMap<TableId, TableFiles>,
     /// For each disk-only table, the clock up to which its tree contains commits.
     rows: HashMap<TableId, u64>,
@@ -84,6 +90,7 @@ struct LoggedOp {
 /// A commit read from the log.
 struct LoggedCommit<'r> {
     clock: u64,
+    stamp: Stamp,
     location: Location,
     ops: Vec<TableOp<'r>>,
     /// Whether a checkpoint appended this entry again so that the earlier log could be purged.
@@ -150,10 +157,16 @@ impl Store {
     ) -> Result<(Vec<Recovered>, Opened, Loading), StoreError> {
         let mut replay = Replay::default();
         let manifest = directory.manifest();
-        let image = (!manifest.meta.is_empty()).then(|| StoreImage::decode(&manifest.meta)).transpose()?;
+        let saved =
+            (!manifest.meta.is_empty()).then(|| StoreImage::decode_prefix(&manifest.meta)).transpose()?;
+        let (image, headers) = saved.unzip();
         if let Some(image) = &image {
             self.create_all(image.clone(), &mut replay)?;
         }
+        let headers = Headers::decode(headers.unwrap_or_default())?;
+        let install = |copy: &Arc<TableReplica>| (copy.id(), headers.install(copy, &manifest.checkpoints));
+        let mut histories: HashMap<_, _> = self.copies().iter().map(install).collect();
+        self.last_stamp.raise(headers.newest());
         let is_undamaged = directory.damaged().is_empty() && replay.broken.is_empty();
         for files in TableFiles::list(&manifest.checkpoints) {
             // A checkpoint without a table belongs to a dropped table.
@@ -177,8 +190,10 @@ impl Store {
         let mut loads = Vec::new();
         for copy in copies {
             let id = copy.id();
+            copy.history.lose_unsaved(replay.flushed_stamps.remove(&id).unwrap_or_default());
             let load = TableLoad {
                 checkpoint: replay.checkpoints.remove(&id),
+                history: histories.remove(&id).flatten(),
                 logged: replay.logged.remove(&id).unwrap_or_default(),
                 indexes: replay.indexes.remove(&id).unwrap_or_default(),
                 broken: replay.broken.remove(&id),
@@ -255,18 +270,20 @@ impl Store {
         if record.stream != StreamId::LOCAL && record.stream != CARRIED_STREAM {
             return Ok(());
         }
-        let (clock, entry) = entry::decode(bytes)?;
+        let (clock, entry, stamp) = entry::decode(bytes)?;
+        self.last_stamp.raise(stamp);
         replay.clock = replay.clock.max(clock);
         let (time_ms, ops, changes) = match entry {
             Entry::Commit { time_ms, ops } => (time_ms, ops, Vec::new()),
             Entry::Switch { time_ms, ops, changes } => (time_ms, ops, changes),
             Entry::Schema(change) => return self.replay_schema(&change, replay),
+            Entry::History { table, step } => return self.replay_history(table, &step, stamp),
         };
         if clock > replay.time.0 {
             replay.time = (clock, time_ms);
         }
         let is_carried = record.stream == CARRIED_STREAM;
-        self.queue_commit(&LoggedCommit { clock, location: record.location, ops, is_carried }, replay);
+        self.queue_commit(&LoggedCommit { clock, stamp, location: record.location, ops, is_carried }, replay);
         changes.iter().filter(|_| !is_carried).try_for_each(|change| self.replay_schema(change, replay))
     }
 
@@ -282,13 +299,23 @@ impl Store {
         for table in tables {
             let is_in = holding.contains(&table);
             let Ok(copy) = self.copy(table) else { continue };
+            if is_in && copy.is_disc_only() && commit.stamp != Stamp::NONE {
+                replay.flushed_stamps.insert(table, commit.stamp);
+            }
             // Log entries of a RAM-only table date from when it was disk-backed, or from an unfinished
             // storage change.
             if is_in || copy.disc().is_none() || commit.is_carried && replay.is_duplicate(table, clock) {
                 continue;
             }
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
-            if is_cleared && swaps.is_empty() {
+            if is_cleared && commit.stamp == Stamp::NONE {
+                // Either the history began later, or it has ended because the table was damaged.
+                copy.history.end();
+            }
+            if swaps.iter().any(|pair| pair.0 == table || pair.1 == table) {
+                copy.history.lose_until(commit.stamp);
+            }
+            if is_cleared && swaps.is_empty() && !copy.history.is_recording() {
                 // The old contents need not be read, so it does not matter if they are damaged.
                 replay.checkpoints.remove(&table);
                 replay.broken.remove(&table);
@@ -300,6 +327,14 @@ impl Store {
             replay.logged.entry(table).or_default().push(LoggedOp { home: table, clock, location });
         }
         swaps.into_iter().for_each(|pair| replay.swap_rows(pair, &holding));
+    }
+
+    /// Replays a step of a history, which the manifest may already reflect. The history of a RAM table ends with its rows.
+    fn replay_history(&self, table: TableId, step: &HistoryStep, next: Stamp) -> Result<(), StoreError> {
+        if let Some(copy) = self.copy(table).ok().filter(|copy| copy.disc().is_some()) {
+            self.last_stamp.raise(copy.history.apply(step, next, true)?);
+        }
+        Ok(())
     }
 
     /// Replays a schema change, which the manifest may already reflect.

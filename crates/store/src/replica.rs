@@ -21,6 +21,7 @@ use crate::error::StoreError;
 use crate::event::TableId;
 use crate::eviction::Victims;
 use crate::guarded_change::GuardedChange;
+use crate::history::HistoryStep;
 use crate::index_id::IndexId;
 use crate::journal::Appended;
 use crate::memory::{Replication, admit_commit, admit_op};
@@ -263,6 +264,11 @@ pub trait Replica: Send + Sync + 'static {
     /// Changes tables and indexes.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>>;
 
+    /// Changes a table's history. An eventual table has none, because its changes have no order.
+    fn change_history(&self, table: TableId, _step: HistoryStep) -> CommitResult<Result<(), StoreError>> {
+        CommitResult::Ready(Err(StoreError::Eventual(table)))
+    }
+
     /// Applies a schema change if its condition holds. Only Raft groups have tables that can be fenced.
     fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
         CommitResult::Ready(Err(StoreError::NoTable(change.table())))
@@ -326,6 +332,10 @@ impl Replica for LocalReplica {
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
         self.0.result(self.0.change_schema_logged(change), identity)
+    }
+
+    fn change_history(&self, table: TableId, step: HistoryStep) -> CommitResult<Result<(), StoreError>> {
+        self.0.result(self.0.change_local_history(table, &step), Synced::with_deadline)
     }
 
     fn build_index(

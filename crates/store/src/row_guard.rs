@@ -1,5 +1,5 @@
 //! An operation's view of one locked row. Every row change goes through this module, which keeps indexes,
-//! before-images, expiry, eviction, counters and events consistent with the rows.
+//! before-images, expiry, eviction, counters, history and events consistent with the rows.
 
 use parking_lot::RwLockWriteGuard;
 use smallvec::SmallVec;
@@ -8,6 +8,7 @@ use crate::apply::apply;
 use crate::collection::Collection;
 use crate::copy::TableReplica;
 use crate::event::{Cause, Change, FieldChange, Reporting};
+use crate::history::Recording;
 use crate::index::{self, Index};
 use crate::key_event::KeyEvents;
 use crate::key_event::naming::{self, Outline, Write};
@@ -19,6 +20,7 @@ use crate::row_slot::RowSlot;
 use crate::rows::HashedKey;
 use crate::shard::Shard;
 use crate::snapshot::VersionRetention;
+use crate::stamp::Stamp;
 use crate::versioned::Versioned;
 
 /// An index with its lock held.
@@ -43,12 +45,19 @@ pub(crate) struct CommitContext {
     pub(crate) large: Option<Box<LargeRows>>,
     /// Before an [`Op::Reinsert`], the result of the deletion that precedes it.
     pub(crate) removed: Option<Option<Row>>,
+    /// Present if a table of the commit has history.
+    pub(crate) recording: Option<Box<Recording>>,
 }
 
 impl CommitContext {
     pub(crate) fn new(version: u64, now_ms: u64, keeping: Option<VersionRetention>) -> Self {
-        let (changes, report_all, swaps, large, removed) = Default::default();
-        Self { version, now_ms, keeping, changes, report_all, swaps, large, removed }
+        let (changes, report_all, swaps, large, removed, recording) = Default::default();
+        Self { version, now_ms, keeping, changes, report_all, swaps, large, removed, recording }
+    }
+
+    #[inline]
+    pub(crate) fn stamp(&self) -> Stamp {
+        self.recording.as_ref().map_or(Stamp::NONE, |recording| recording.stamp)
     }
 
     /// Prepares for an operation. `previous` is the outcome of the one directly before it, if that was on the same table.
@@ -259,9 +268,37 @@ impl RowSlot for RowGuard<'_, '_> {
 }
 
 impl RowGuard<'_, '_> {
-    /// Applies an operation, and reports its events if the table has subscribers of keys.
+    /// Applies an operation, and records its change if the table has history.
     #[inline]
     pub(crate) fn apply(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
+        if self.context.recording.is_some() { self.apply_recorded(op) } else { self.apply_reported(op) }
+    }
+
+    /// The reference to the old row keeps the operation from changing it in place.
+    #[cold]
+    fn apply_recorded(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
+        if op.is_read() || !self.copy.history.is_recording() {
+            return self.apply_reported(op);
+        }
+        let old = self.row().cloned();
+        let outcome = self.apply_reported(op);
+        let new = self.row().cloned();
+        let cause = match (&old, &new, op.unnamed()) {
+            (_, Some(new), _) => (new.version() == self.context.version).then_some(Cause::Write),
+            (None, None, _) => None,
+            (Some(old), None, _) if old.is_expired(self.context.now_ms) => Some(Cause::Expired),
+            (Some(_), None, Op::Delete { cause, .. }) => Some(*cause),
+            (Some(_), None, _) => Some(Cause::Delete),
+        };
+        if let Some((recording, cause)) = self.context.recording.as_mut().zip(cause) {
+            recording.push(self.copy.id(), cause, old, new);
+        }
+        outcome
+    }
+
+    /// Applies an operation, and reports its events if the table has subscribers of keys.
+    #[inline]
+    fn apply_reported(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
         if self.reporting.has_keys() && !op.is_read() { self.apply_with_events(op) } else { apply(self, op) }
     }
 

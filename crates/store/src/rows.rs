@@ -232,7 +232,7 @@ impl Rows {
     }
 }
 
-fn hashed_position(hash: u64, key: &[u8]) -> Position {
+pub(crate) fn hashed_position(hash: u64, key: &[u8]) -> Position {
     let mut position = Position::from(hash.to_be_bytes());
     position.push(KEY_MARK);
     position.extend(key);

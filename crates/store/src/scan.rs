@@ -60,7 +60,13 @@ impl Scan {
 
     /// A scan that includes expired rows and fields, because a commit that is replayed on them may predate their expiry.
     pub(crate) fn for_replay() -> Self {
-        Self { keeps_expired: true, ..Self::all() }
+        Self::all().with_expired()
+    }
+
+    /// Includes the expired rows and fields that have not been deleted yet.
+    #[must_use]
+    pub fn with_expired(self) -> Self {
+        Self { keeps_expired: true, ..self }
     }
 
     /// Creates a scan between two positions: keys of an `ordered_set`, composite keys of an index, or results

@@ -24,6 +24,7 @@ use crate::replica::OpResult;
 use crate::row::Row;
 use crate::row_guard::CommitContext;
 use crate::snapshot::{Snapshot, Snapshots};
+use crate::stamp::LastStamp;
 use crate::two_phase::PendingWrites;
 use arc_swap::{ArcSwap, Guard};
 use crossbeam_utils::CachePadded;
@@ -56,7 +57,7 @@ pub struct Store {
     time: GroupTime,
     snapshots: Arc<Snapshots>,
     sink: Option<Arc<dyn Sink>>,
-    /// Keeps events in commit order. Commits with subscribers hold it until their events are published.
+    /// Keeps events and stamps in commit order. Commits with subscribers or history hold it until they are published.
     sequencer: Mutex<()>,
     shard_bits: u8,
     hasher: Hasher,
@@ -73,6 +74,8 @@ pub struct Store {
     pub receipts: Receipts,
     /// The locks that transactions have asked for.
     pub locks: ExplicitLocks,
+    /// The highest stamp of the commits on tables with history, and of the transactions over several groups.
+    pub last_stamp: LastStamp,
     /// The memory budget, which all stores of a catalog share.
     pub memory: Arc<MemoryBudget>,
 }
@@ -103,6 +106,7 @@ impl Store {
             pending: PendingWrites::default(),
             receipts: Receipts::default(),
             locks: ExplicitLocks::default(),
+            last_stamp: LastStamp::default(),
         }
     }
 
@@ -407,13 +411,22 @@ impl Store {
         CommitContext::new(version, now_ms, self.snapshots.keeping(version))
     }
 
-    /// Takes the lock that keeps events in commit order, if the commit has subscribers.
-    pub(crate) fn sequence(&self, subscribed: bool) -> Option<MutexGuard<'_, ()>> {
-        subscribed.then(|| self.sequencer.lock())
+    /// Takes the lock that keeps events and stamps in commit order, if the commit has either.
+    pub(crate) fn sequence(&self, is_observed: bool) -> Option<MutexGuard<'_, ()>> {
+        is_observed.then(|| self.sequencer.lock())
     }
 
+    /// Passes the changes of a commit on `copies` to their histories and subscribers.
     #[inline]
-    pub(crate) fn publish(&self, sequence: Option<MutexGuard<'_, ()>>, context: &mut CommitContext) {
+    pub(crate) fn publish(
+        &self,
+        sequence: Option<MutexGuard<'_, ()>>,
+        context: &mut CommitContext,
+        copies: &[&TableReplica],
+    ) {
+        if let Some(recording) = context.recording.take() {
+            self.finish_recording(recording, copies);
+        }
         if !context.changes.is_empty() {
             self.publish_changes(context);
         }

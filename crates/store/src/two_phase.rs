@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use crate::event::TableId;
 use crate::explicit_locks::LockStep;
 use crate::group_id::GroupId;
+use crate::stamp::Stamp;
 pub use claims::{Claim, Claims};
 pub use pending_writes::{PendingSet, PendingWrites, Resolution};
 
@@ -68,6 +69,23 @@ pub enum Step {
     Expire(u64),
     /// Changes the explicit locks. From format level 19.
     Explicit(LockStep),
+    /// Like a `Resolve` that commits, for a transaction that has a stamp. From format level 19.
+    ResolveAt(TransactionId, Stamp),
+}
+
+/// The result of a step: `None` for "no". For "yes", the group's last stamp after `Prepare`, the transaction's stamp
+/// after `Decide` and `Inquire`, and otherwise [`Stamp::NONE`].
+pub type StepResult = Option<Stamp>;
+
+impl Step {
+    /// The step that passes a decision to a prepared group.
+    #[must_use]
+    pub fn resolve(id: TransactionId, decision: StepResult) -> Self {
+        match decision {
+            Some(stamp) if stamp != Stamp::NONE => Self::ResolveAt(id, stamp),
+            _ => Self::Resolve { id, is_committed: decision.is_some() },
+        }
+    }
 }
 
 /// Group numbers.
@@ -91,8 +109,8 @@ pub enum Stage {
     Locked(TransactionId),
     /// A transaction waits for the decision of this primary group.
     Prepared(TransactionId, GroupId),
-    /// A transaction is committed, and these groups may not have resolved it.
-    Decided(TransactionId, Groups),
+    /// A transaction is committed with a stamp, and these groups may not have resolved it.
+    Decided(TransactionId, Stamp, Groups),
 }
 
 /// Table IDs.

@@ -4,6 +4,7 @@ use mnemon_store::memory::Shortage;
 use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
 use crate::directory::{database_number, partition_number};
+use crate::history::time_text;
 
 /// The prefix of "the table with ID 7", which an error shows when the table's name is unknown.
 const UNNAMED: &str = "the table with ID ";
@@ -222,6 +223,52 @@ pub enum TableError {
     /// The snapshot was closed before the reader was done.
     #[error("{0}")]
     SnapshotExpired(StoreError),
+    /// The table keeps no history.
+    #[error("table {0:?} keeps no history; turn it on with T.HISTORY (in Rust, `Node::set_history`)")]
+    NoHistory(String),
+    /// Changes after a cursor are gone, or the cursor belongs to another table or to earlier contents of this one.
+    #[error(
+        "table {table:?} no longer has all changes after this cursor, and its history now starts at {}; \
+         start again with a snapshot", time_text(*.since_ms)
+    )]
+    HistoryLost {
+        /// The table.
+        table: String,
+        /// When its history starts, in milliseconds since the epoch.
+        since_ms: u64,
+    },
+    /// The text is not a cursor.
+    #[error(
+        "this is not a cursor; the history of table {table:?} starts at {}, so pass a cursor that its feed has \
+         returned since then, or start with a snapshot", time_text(*.since_ms)
+    )]
+    BadCursor {
+        /// The table.
+        table: String,
+        /// When its history starts, in milliseconds since the epoch.
+        since_ms: u64,
+    },
+    /// A time is before the start of a table's history, or in the future.
+    #[error(
+        "the history of table {table:?} does not include this time; choose one from {} to {}",
+        time_text(*.since_ms), time_text(*.until_ms)
+    )]
+    OutsideHistory {
+        /// The table.
+        table: String,
+        /// The earliest available time, in milliseconds since the epoch.
+        since_ms: u64,
+        /// The latest.
+        until_ms: u64,
+    },
+    /// The consumer's position is no longer the one at which the batch was read.
+    #[error("consumer {name:?} of table {table:?} has moved since this batch was read; read the next batch")]
+    ConsumerMoved {
+        /// The table.
+        table: String,
+        /// The consumer.
+        name: String,
+    },
     /// A term, record or JSON text is invalid.
     #[error(transparent)]
     Term(#[from] mnemon_term::Error),

@@ -12,7 +12,7 @@ mod directory;
 mod error;
 mod feed;
 mod fetch;
-
+pub mod history;
 mod info_cache;
 pub mod join;
 mod key_queue;
@@ -34,6 +34,7 @@ mod scripted_group;
 mod search;
 mod search_limit;
 mod selection;
+mod system_table;
 mod table;
 mod table_version;
 mod transaction;
@@ -76,6 +77,7 @@ pub use router::{ClusterView, Placing, Redundancy};
 pub use schema::{Column, Reshape};
 pub use search::Search;
 pub use search_limit::{limit_searches, limit_searches_in};
+pub use system_table::SystemTable;
 pub use table::Table;
 pub use table_version::{TableInfo, TableVersion};
 pub use transaction::{

@@ -5,17 +5,22 @@ use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 
-/// Whether a table or database is marked as protected. The schema of a database's handle does not show this.
+/// Whether a table or database is marked as protected.
 #[must_use]
 pub fn is_protected(table: &TableVersion) -> bool {
+    setting_of(table, Schema::is_protected)
+}
+
+/// Reads a setting that databases can have too. The schema of a database's handle does not show it.
+pub(crate) fn setting_of<T: Default>(table: &TableVersion, read: fn(&Schema) -> T) -> T {
     match database_of(table).zip(table.router.catalog()) {
-        Some((number, catalog)) => catalog.directory().is_database_protected(number),
-        None => table.schema().is_protected(),
+        Some((number, catalog)) => catalog.directory().database_setting(number, read),
+        None => read(&table.schema()),
     }
 }
 
 /// The number of the database that these rows are, or are a partition of.
-fn database_of(table: &TableVersion) -> Option<usize> {
+pub(crate) fn database_of(table: &TableVersion) -> Option<usize> {
     let name = table.name();
     let number = database_number(&name).or_else(|| Some(partition_number(&name)?.0));
     number.filter(|_| table.is_database())

@@ -35,6 +35,7 @@ use mnemon_term::{Collation, RecordRef, TermRef, key};
 use serde::{Deserialize, Serialize};
 
 use crate::TableError;
+use crate::history::HistorySetting;
 use definition::Definition;
 pub(crate) use definition::{MAX_PARTITIONS, PARTITION, PARTITION_NUMBERS, partition_of};
 
@@ -162,6 +163,10 @@ impl Schema {
     #[must_use]
     pub fn is_protected(&self) -> bool {
         self.0.is_protected
+    }
+
+    pub(crate) fn history(&self) -> Option<HistorySetting> {
+        self.0.history
     }
 
     /// When commits are synced, if the table is kept on disk.

@@ -292,7 +292,7 @@ impl Replica for Triple {
             let copy = store.copy(table)?;
             let op = &commit.ops.first().expect("it was put in above").op;
             let (clock, outcome) = store.commit_prepared(&copy, given, commit.time_ms, op)?;
-            Ok(Applied { clock, outcomes: std::iter::once(outcome).collect(), before: None })
+            Ok(Applied { clock, outcomes: std::iter::once(outcome).collect(), ..Applied::default() })
         });
         CommitResult::Ready(answer.map(|mut applied| {
             let outcome = applied.outcomes.pop().expect("one operation has one outcome");
@@ -316,7 +316,7 @@ impl std::fmt::Debug for Triple {
 
 /// Returns the parts of a result that are compared.
 fn seen(applied: &Applied) -> Applied {
-    Applied { clock: applied.clock, outcomes: applied.outcomes.clone(), before: None }
+    Applied { clock: applied.clock, outcomes: applied.outcomes.clone(), ..Applied::default() }
 }
 
 fn compare(commit: &Commit<'_>, here: &Result<Applied, StoreError>, there: &Result<Applied, StoreError>) {

@@ -198,7 +198,7 @@ mod tests {
     async fn restore_namesakes(node: &str, plan: &RestorePlan) -> Result<Catalog, BackupError> {
         let meta = BackupMeta { tables: vec!["n2/x".to_owned(), "x".to_owned()], ..BackupMeta::default() };
         let header = BackupHeader { clock: 0, created_ms: 0, id: [1; 16], meta };
-        let coverage = Coverage { scope: Scope::Cluster, missing: Vec::new() };
+        let coverage = Coverage { scope: Scope::Cluster, ..Coverage::default() };
         let mut writer = BackupWriter::covering("b", Vec::new(), &header, coverage)?;
         let table = BackedTable { schema: Schema::builder("x").build()?, database: false };
         writer.begin_table(&table)?;

@@ -1,16 +1,19 @@
 //! Takes a backup into the backup directory, and records its outcome.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_table::{Cut, TableError};
 
 use super::{Backups, OperationPermit, offload};
+use crate::archive::{Marks, Span};
 use crate::backup_directory::{Draft, file_name};
-use crate::coverage::{ALL_TABLES, NewBackup, Scope};
+use crate::coverage::{ALL_TABLES, Coverage, NewBackup, Scope};
 use crate::create::{Source, missing_from, open_snapshot, random_id, write_cut, write_snapshot};
 use crate::encryption::Encrypting;
 use crate::error::BackupError;
 use crate::names;
+use crate::past::{Moment, PastBackup};
 use crate::statistics::BackupReport;
 use crate::writer::Written;
 
@@ -79,6 +82,33 @@ impl Backups {
         taken
     }
 
+    /// Writes a backup of tables as they were at an earlier moment, with whole transactions only. It reads their history
+    /// or the archive. [`restore`](Self::restore) then brings them back.
+    ///
+    /// # Errors
+    /// `Unsupported` with the available periods if the moment is not available; `Busy`, `NoDirectory`, `Io`, `Table`.
+    pub async fn create_at(self: &Arc<Self>, moment: Moment) -> Result<PastBackup, BackupError> {
+        let turn = self.begin("backup as of", &moment.at)?;
+        offload(&self.runtime, async move || turn.owner.write_past(&moment, &turn.progress).await).await
+    }
+
+    /// Backs up some tables into the archive, and returns the stamps between which it shows them.
+    pub(crate) async fn create_base(
+        self: &Arc<Self>,
+        name: &str,
+        tables: Vec<String>,
+    ) -> Result<BTreeMap<String, Span>, BackupError> {
+        let (turn, name) = (self.begin("backup", name)?, name.to_owned());
+        let wanted = NewBackup { tables: Some(tables), allow_partial: true, ..NewBackup::default() };
+        offload(&self.runtime, async move || {
+            let missing = turn.take(&name, &wanted, 0).await?.left_out;
+            let mut spans = turn.owner.directory_for(&name)?.read(&name)?.coverage().spans.clone();
+            spans.retain(|table, _| !missing.contains(table));
+            Ok(spans)
+        })
+        .await
+    }
+
     /// The name of the node or cluster in the names of its backups.
     pub(crate) fn series(&self, scope: Scope) -> String {
         let cluster = self.catalog.router().cluster_id().filter(|_| scope == Scope::Cluster);
@@ -130,6 +160,20 @@ impl OperationPermit {
         })
     }
 
+    /// Only a node that keeps the archive makes its backups usable as bases.
+    async fn marks(&self, wanted: &NewBackup) -> Marks {
+        match self.owner.options.has_archive {
+            true => Marks::before(&self.owner.catalog, wanted.tables.as_deref()).await,
+            false => Marks::default(),
+        }
+    }
+
+    async fn coverage(&self, scope: Scope, missing: &[String], marks: Marks) -> Coverage {
+        let spans = marks.after().await;
+        let series = if spans.is_empty() { String::new() } else { self.owner.archive_series() };
+        Coverage { scope, missing: missing.to_vec(), series, spans, ..Coverage::default() }
+    }
+
     async fn write_node(
         &self,
         wanted: &NewBackup,
@@ -139,13 +183,14 @@ impl OperationPermit {
         let (catalog, tables) = (&*self.owner.catalog, wanted.tables.as_deref());
         let unknown =
             (tables.is_none() && catalog.directory().awaits_groups()).then(|| ALL_TABLES.to_owned());
+        let marks = self.marks(wanted).await;
         let moment = open_snapshot(catalog, tables).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let missing: Vec<String> = moment.unreachable().keys().cloned().chain(unknown).collect();
         check_complete(wanted, &missing)?;
         let reachable = moment.tables().iter().map(|table| table.schema.name().to_owned());
         let reachable: Vec<String> = reachable.filter(|name| !missing.contains(name)).collect();
-        let tables = (tables.or(Some(&reachable)), missing.clone());
+        let tables = (tables.or(Some(&reachable)), self.coverage(Scope::Node, &missing, marks).await);
         let (_, written) = write_snapshot(&source, tables, file, out, &self.progress)?;
         Ok(Contents { written, missing, clock: moment.clock(), created_ms: moment.time_ms() })
     }
@@ -156,6 +201,7 @@ impl OperationPermit {
         file: &str,
         out: &mut Encrypting<Draft>,
     ) -> Result<Contents, BackupError> {
+        let marks = self.marks(wanted).await;
         let mut cut = tokio::select! {
             cut = Cut::partial(self.owner.catalog.admin(), &self.owner.node, wanted.tables.as_deref()) => cut?,
             cause = self.progress.stopped() => return Err(cause),
@@ -179,9 +225,15 @@ impl OperationPermit {
         }
         let (missing, created_ms) = (missing_from(&cut), cut.time_ms);
         check_complete(wanted, &missing)?;
-        let (_, written) =
-            write_cut(cut, (&self.owner.node, self.owner.catalog.limits()), file, out, &self.progress)
-                .await?;
+        let coverage = self.coverage(Scope::Cluster, &missing, marks).await;
+        let (_, written) = write_cut(
+            (cut, coverage),
+            (&self.owner.node, self.owner.catalog.limits()),
+            file,
+            out,
+            &self.progress,
+        )
+        .await?;
         Ok(Contents { written, missing, clock: 0, created_ms })
     }
 }

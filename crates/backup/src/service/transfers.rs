@@ -60,7 +60,7 @@ impl Backups {
     ) -> Result<Vec<u8>, BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
         offload(&self.runtime, async move || {
-            let ((file, _), mut chunk) = (own.backup_directory()?.read_raw(&name, offset)?, Vec::new());
+            let ((file, _), mut chunk) = (own.directory_for(&name)?.read_raw(&name, offset)?, Vec::new());
             file.take(CHUNK_BYTES).read_to_end(&mut chunk).map_err(BackupError::io("read", &name))?;
             Ok(chunk)
         })
@@ -70,11 +70,21 @@ impl Backups {
     /// Returns the directory, after copying the backup into it if only another node or the object store has it.
     /// Blocks on the disk.
     pub(super) async fn directory_with(&self, name: &str) -> Result<BackupDirectory, BackupError> {
-        let (directory, name) = (self.backup_directory()?, name.strip_suffix(SUFFIX).unwrap_or(name));
+        let name = name.strip_suffix(SUFFIX).unwrap_or(name);
+        self.fetch(name, self.node_with(name)).await
+    }
+
+    /// Like `directory_with`. `holder` is awaited only if this node lacks the file.
+    pub(crate) async fn fetch(
+        &self,
+        name: &str,
+        holder: impl Future<Output = Option<OtherNode>>,
+    ) -> Result<BackupDirectory, BackupError> {
+        let directory = self.directory_for(name)?;
         if !matches!(directory.read_raw(name, 0), Err(BackupError::Missing(_))) {
             return Ok(directory);
         }
-        let mut copied = match self.node_with(name).await {
+        let mut copied = match holder.await {
             Some(node) => copy_from(&node, name, self.create_file(name).await?).await,
             None => Err(BackupError::Missing(name.to_owned())),
         };

@@ -1,4 +1,5 @@
-//! `mnemon ctl restore`: shows the plan, asks before it overwrites rows, backs them up, and restores a backup.
+//! `mnemon ctl restore`: shows the plan, asks before it overwrites rows, backs them up, and restores a backup or an
+//! earlier moment.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal};
@@ -7,11 +8,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use mnemon::{Clock as _, SystemClock};
 use mnemon_backup::{
-    BackupReport, Mode, NewBackup, Obstacle, PlannedTable, Renaming, RestorePlan, Restored, moment_text,
-    table_of_label,
+    BackupReport, Mode, Moment, NewBackup, Obstacle, PastBackup, PastTable, PlannedTable, Renaming,
+    RestorePlan, Restored, moment_text, table_of_label,
 };
 use mnemon_http::api::{Imported, Restore};
 use mnemon_table::database_number;
+use mnemon_table::history::time_text;
 
 use super::backup::{done, path_of, print_success};
 use super::{Options, backup_files, show};
@@ -22,11 +24,15 @@ use crate::output::{note, table};
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     /// The name of a backup that `ctl backup list` shows.
-    #[arg(required_unless_present_any = ["cancel", "file"])]
+    #[arg(required_unless_present_any = ["cancel", "file", "at"])]
     name: Option<String>,
     /// Uploads and restores a local file instead.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "at_next_start", "cancel"])]
     file: Option<PathBuf>,
+    /// Restores tables as they were at a time with its zone, such as 2027-01-09T14:05:00Z, or at a stamp. They need history
+    /// or the archive.
+    #[arg(long, value_name = "TIME|STAMP", conflicts_with_all = ["name", "file", "at_next_start", "cancel"])]
+    at: Option<String>,
     /// Only shows the plan.
     #[arg(long, conflicts_with_all = ["at_next_start", "cancel"])]
     dry_run: bool,
@@ -74,6 +80,12 @@ fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
 /// `Unreachable`, `Refused`.
 pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
     let Options { output, target } = &wanted.options;
+    if let Some(at) = &wanted.at {
+        let moment = Moment { at: at.clone(), tables: wanted.tables.clone() };
+        let past: PastBackup = done(target, "/api/v1/past-backups", &moment)?;
+        note(&format_past(&past, wanted.new_name.is_none()));
+        return wanted.restore_and_delete(&past.name);
+    }
     match (&wanted.name, &wanted.file) {
         (Some(name), _) => wanted.restore(name).inspect_err(|_| {
             if Path::new(name).is_file() {
@@ -83,11 +95,7 @@ pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
         (None, Some(file)) => {
             let name = format!("upload-{:016x}", RandomState::new().hash_one(file));
             backup_files::upload(target, file, &name)?;
-            let restored = wanted.restore(&name);
-            if let Err(cause) = backup_files::delete(target, &name) {
-                note(&format!("the file remains on the node as the backup {name}: {cause}"));
-            }
-            restored
+            wanted.restore_and_delete(&name)
         }
         (None, None) => {
             let _: Imported = target.decode_response(&target.post("/api/v1/cancel-restore", b"")?)?;
@@ -96,7 +104,40 @@ pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
     }
 }
 
+/// Describes the moment of a restore.
+fn format_past(past: &PastBackup, is_in_place: bool) -> String {
+    let row = |of: &PastTable| {
+        let changed = of.changed_keys.map_or("unknown".to_owned(), |keys| keys.to_string());
+        vec![of.name.clone(), changed, of.periods_text()]
+    };
+    let mut text = format!("the tables as of {}:\n", time_text(past.time_ms));
+    text += &table(&["table", "keys changed since", "available"], past.tables.iter().map(row));
+    for of in &past.left_out {
+        text += &format!("warning: {} is left as it is; its periods are {}\n", of.name, of.periods_text());
+    }
+    for of in past.tables.iter().filter(|of| is_in_place && !of.consumers.is_empty()) {
+        text += &format!(
+            "warning: these consumers of {} will need a snapshot: {}\n",
+            of.name,
+            of.consumers.join(", ")
+        );
+    }
+    if is_in_place {
+        text += "a restore in place erases the history of its tables, but not their archive\n";
+    }
+    text
+}
+
 impl RestoreArgs {
+    /// Restores a backup that exists only for this purpose.
+    fn restore_and_delete(&self, name: &str) -> Result<(), CliError> {
+        let restored = self.restore(name);
+        if let Err(cause) = backup_files::delete(&self.options.target, name) {
+            note(&format!("the file remains on the node as the backup {name}: {cause}"));
+        }
+        restored
+    }
+
     fn restore(&self, name: &str) -> Result<(), CliError> {
         if let Some(new_name) = &self.new_name {
             return self.restore_as(name, new_name);

@@ -3,12 +3,14 @@
 /// All table commands that take arguments.
 const COMMANDS: &[&str] = &[
     "T.ACCESS table rw|ro",
+    "T.ACK table consumer from to",
     "T.ADDINDEX table attribute[+attribute...] [UNIQUE]",
     "T.BACKUP [THISNODE] [ALLOWPARTIAL] [name [table ...]]",
     "T.BOUNDS table [MAXENTRIES n|none] [MAXBYTES n|none]",
     "T.CANCEL table",
     "T.CLEAR table",
     "T.CONFLICTS table",
+    "T.CONSUMER table name SNAPSHOT|NOW|cursor|DELETE",
     "T.COPY ADD|DROP|MOVE|STORAGE table node [node-to-move-to | ram|disc|disc_only]",
     "T.COUNTER table key attribute increment",
     "T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
@@ -19,6 +21,9 @@ const COMMANDS: &[&str] = &[
     "T.DELETEOBJECT table record [record ...]",
     "T.DELINDEX table attribute",
     "T.DROP table",
+    "T.FEED table (SNAPSHOT | NOW | cursor | CONSUMER name) [COUNT n] [BLOCK ms]",
+    "T.HISTORY table [OFF] [KEEP time] [BYTES size]",
+    "T.HISTORYINFO table",
     "T.INDEXREAD table attribute value",
     "T.INFO table",
     "T.JOIN table [AS name] [WHERE condition] [JOIN table [AS name] ON a.x=b.y,... [WHERE condition] ...] \
@@ -35,6 +40,7 @@ const COMMANDS: &[&str] = &[
     "T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DROP name,...] [DEFAULTS json-object]",
     "T.TTL table ms|none",
     "T.UNSUBSCRIBE [table ...]",
+    "T.VERSIONS table key [COUNT n]",
     "T.WAIT timeout-ms table [table ...]",
     "T.WRITE table record [NX] [TTL ms | KEEPTTL]",
 ];

@@ -71,7 +71,7 @@ fn the_console_serves_all_its_assets_itself() {
             }
         }
     }
-    assert_eq!(files.len(), 33, "{files:?}");
+    assert_eq!(files.len(), 34, "{files:?}");
     assert!(request(&node, "GET /console/index.html", &[], "").starts_with("HTTP/1.1 404"));
 }
 

@@ -30,6 +30,7 @@ mod failover;
 mod fetch;
 mod full;
 mod guides;
+mod history;
 mod http;
 mod idle_cluster;
 mod import;

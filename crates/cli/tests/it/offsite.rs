@@ -1,9 +1,15 @@
 //! Encrypted backups, and their copies in S3-compatible storage.
 
 use std::collections::BTreeSet;
+use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::Duration;
 
 use crate::backup::{done, refused, start};
 use crate::cluster_backups::list;
@@ -62,7 +68,9 @@ fn an_encrypted_backup_is_restored_only_with_its_key() {
 }
 
 /// Starts SeaweedFS on the loopback interface, and returns it with its S3 address.
-fn start_seaweedfs(program: &Path, directory: &Path) -> (Running, String) {
+fn start_seaweedfs(directory: &Path) -> (Running, String) {
+    let program =
+        std::env::var_os("MNEMON_SEAWEEDFS").expect("MNEMON_SEAWEEDFS must name the program `weed`");
     let listeners = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("there is a free port"));
     let ports = listeners.map(|listener| listener.local_addr().expect("it is bound").port());
     let mut command = Command::new(program);
@@ -92,31 +100,68 @@ fn start_seaweedfs(program: &Path, directory: &Path) -> (Running, String) {
     (server, address)
 }
 
+fn node_with_bucket(directory: &Path, address: &str, name: &str, every: &str) -> Command {
+    let mut command = node_with_key(directory, name);
+    command
+        .env_clear()
+        .envs(CREDENTIALS)
+        .env("AWS_ENDPOINT", format!("http://{address}"))
+        .env("AWS_ALLOW_HTTP", "true");
+    command.args(["--resp", "127.0.0.1:0", "--cluster", "127.0.0.1:0", "--backup-url", "s3://backups/shop"]);
+    command.args(["--backup-scope", "cluster", "--backup-keep", "2", "--backup-every", every]);
+    command
+}
+
+/// Relays connections to a server, but swallows the first upload of a part. Reports the request line of each such upload.
+fn stalling_proxy(server: String) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
+    let (address, (report, parts)) = (listener.local_addr().expect("it is bound").to_string(), channel());
+    let has_stalled = Arc::new(AtomicBool::new(false));
+    let relay = move |mut client: TcpStream| -> io::Result<u64> {
+        let (mut upstream, mut buffer) = (TcpStream::connect(&server)?, vec![0; 1 << 16]);
+        let (mut from, mut to) = (upstream.try_clone()?, client.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to));
+        while let length @ 1.. = client.read(&mut buffer)? {
+            let text = String::from_utf8_lossy(&buffer[..length]);
+            if let Some(line) =
+                text.lines().next().filter(|line| line.starts_with("PUT ") && line.contains("partNumber"))
+            {
+                drop(report.send(line.to_owned()));
+                if !has_stalled.swap(true, Ordering::SeqCst) {
+                    return io::copy(&mut client, &mut io::sink());
+                }
+            }
+            upstream.write_all(&buffer[..length])?;
+        }
+        Ok(0)
+    };
+    thread::spawn(move || {
+        for (client, relay) in listener.incoming().flatten().zip(std::iter::repeat(relay)) {
+            thread::spawn(move || relay(client));
+        }
+    });
+    (address, parts)
+}
+
+#[test]
+#[ignore = "needs SeaweedFS and a binary with the feature `s3`: `just all` runs it"]
+fn a_part_that_stalls_for_over_three_minutes_is_sent_again() {
+    let directory = directory_with_key("offsite-stall");
+    let (_server, address) = start_seaweedfs(&directory);
+    let (proxy, parts) = stalling_proxy(address);
+    // By default, the S3 client retries only within 180 seconds of the first attempt.
+    let node = loaded(node_with_bucket(&directory, &proxy, "n1", "1d").env("AWS_TIMEOUT", "185s"));
+    let [stalled, repeated] = [(); 2].map(|()| parts.recv_timeout(Duration::from_secs(240)).unwrap());
+    assert_eq!(stalled, repeated, "the same upload continues");
+    wait_until(|| list(&node).iter().any(|backup| backup.location.is_some()));
+}
+
 #[test]
 #[ignore = "needs SeaweedFS and a binary with the feature `s3`: `just all` runs it"]
 fn scheduled_backups_are_copied_to_s3_pruned_there_and_restored_from_there() {
-    let program =
-        std::env::var_os("MNEMON_SEAWEEDFS").expect("MNEMON_SEAWEEDFS must name the program `weed`");
     let directory = directory_with_key("offsite");
-    let (_server, address) = start_seaweedfs(program.as_ref(), &directory);
-    let command = |name, every| {
-        let mut command = node_with_key(&directory, name);
-        command
-            .env_clear()
-            .envs(CREDENTIALS)
-            .env("AWS_ENDPOINT", format!("http://{address}"))
-            .env("AWS_ALLOW_HTTP", "true");
-        command.args([
-            "--resp",
-            "127.0.0.1:0",
-            "--cluster",
-            "127.0.0.1:0",
-            "--backup-url",
-            "s3://backups/shop",
-        ]);
-        command.args(["--backup-scope", "cluster", "--backup-keep", "2", "--backup-every", every]);
-        command
-    };
+    let (_server, address) = start_seaweedfs(&directory);
+    let command = |name, every| node_with_bucket(&directory, &address, name, every);
     let copies =
         |node: &Running| Vec::from_iter(list(node).into_iter().filter(|backup| backup.location.is_some()));
 

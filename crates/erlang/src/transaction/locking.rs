@@ -10,8 +10,8 @@ use crate::answer::ErrorReply;
 use crate::locks::level_18::{self, LockCheck};
 use crate::locks::{self, Lock, is_at_level_18};
 use crate::reason::Reason;
-use crate::system_table::SystemTable;
 use crate::tables::Tables;
+use mnemon_table::SystemTable;
 
 /// How a client handles other transactions' locks.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Locking {
     }
 
     async fn check_free(&self, catalog: &Catalog, steps: &[&Step<'_>]) -> Result<(), ErrorReply> {
-        let has_system_table = SystemTable::LOCKS.exists(catalog);
+        let has_system_table = SystemTable::LOCKS.get(catalog).is_some();
         let mut accesses = accesses_of(steps);
         accesses.retain(|(table, _)| has_system_table || !table.schema().is_eventual());
         let mut placed = Vec::with_capacity(accesses.len());

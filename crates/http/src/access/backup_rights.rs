@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use mnemon_backup::{Backups, Job, Mode, RestorePlan, Task, table_of_label};
+use mnemon_backup::{Backups, Job, Mode, Moment, RestorePlan, Task, table_of_label};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -120,6 +120,13 @@ impl Caller {
             Task::RestoreAs(_, renaming) => {
                 self.check_read(node, table_of_label(&renaming.table))?;
                 return self.check_write(node, &renaming.name);
+            }
+            // An error lists the periods of tables.
+            Task::CreateAt(Moment { tables: Some(tables), .. }) => {
+                return tables.iter().try_for_each(|table| self.check_read(node, table));
+            }
+            Task::CreateAt(_) if !node.may_read_all(&self.user) => {
+                return Err(forbidden(format!("user {} may not read all tables; select some", self.user)));
             }
             _ => return Ok(()),
         };

@@ -7,6 +7,7 @@ import { createTable, writeRecord } from "./editor.js";
 import { tableFiles } from "./files.js";
 import { attributesOf, plan } from "./records.js";
 import { jobs, jobsOf, placement } from "./placement.js";
+import { historyOf, showVersions } from "./versions.js";
 
 const PAGE = 50;
 const isDatabase = (name) => /^db\d+$/.test(name);
@@ -69,11 +70,16 @@ function records(name, { attributes, kind, writable, eventual }) {
       const names = attributes.map((attribute) => attribute.name.split(":")[0]);
       const columns = names.map((attribute) => [heading(attribute), ([, record]) => el("span", { class: "mono" }, record.get(attribute))]);
       fill(found, how && el("p", { class: "dim" }, how),
-        table([...columns, ["", ([row]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, row) }, "Edit"), " ", writable && remove(row))]], rows, "No records match."),
+        table([...columns, ["", ([row]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, row) }, "Edit"), " ", !eventual && versions(attributesOf(row).get(target.key), row), " ", writable && remove(row))]], rows, "No records match."),
+        !eventual && !rows.length && own.wanted && !own.wanted.startsWith("{") && el("p", {}, versions(own.wanted)),
         el("p", { class: "row" }, own.offset > 0 && button("Previous", () => search({ offset: own.offset - PAGE })), hasMore && button("Next", () => search({ offset: own.offset + PAGE })),
           rows.length > 0 && el("span", { class: "dim" }, `Records ${number(own.offset + 1)} to ${number(own.offset + rows.length)}`)));
     } catch (failed) { told.textContent = failed.message; }
   };
+  const versions = (of, current) => button("Versions", async () => {
+    await showVersions(edited, name, of, canEdit ? (record) => edit(record, current) : undefined);
+    edited.scrollIntoView({ block: "nearest" });
+  });
   // Send records back exactly as the node returned them, because JavaScript rounds large integers.
   const remove = (row) => button("Delete", async () => {
     if (!await confirmed(`Delete ${row}?`, "Delete")) return;
@@ -112,6 +118,7 @@ function protection(name, of, refresh) {
 async function one(place, name) {
   const [sizes, running] = [el("div"), el("div")];
   const copies = placement(name, () => refresh());
+  let history;
   const refresh = async () => {
     const [of, { nodes }, reports] = await Promise.all([ask(`cluster/tables/${encodeURIComponent(name)}`), ask("nodes"), ask("cluster")]);
     copies.draw(of, nodes);
@@ -124,7 +131,7 @@ async function one(place, name) {
       ["Size limit", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
       ["Subscribers", number(of.subscribers)], ["Damage", of.damage && el("span", { class: "bad" }, of.damage)],
       ["Copies", of.copies + (of.eventual ? ", eventually consistent" : "")], ["Partitions", of.placement[0].name !== name && number(of.placement.length)],
-      ["Protection", protection(name, of, refresh)],
+      ["Protection", protection(name, of, refresh)], ["History", !of.eventual && (history ??= historyOf(name, of.writable))],
     ]));
     return of;
   };

@@ -212,6 +212,10 @@ fn backup_routes() -> Vec<Entry> {
             .with_summary("Takes a backup.")
             .request_body::<api::NewBackup>()
             .answers::<Job>(),
+        act("/api/v1/past-backups", Operator, "backup of an earlier moment", backups::create_at)
+            .with_summary("Writes a backup of tables as they were at an earlier moment, from their history or the archive.")
+            .request_body::<mnemon_backup::Moment>()
+            .answers::<Job>(),
         act("/api/v1/backups/{name}/verify", Operator, "verify", backups::verify)
             .with_summary("Verifies a backup by reading all of it.")
             .answers::<Job>(),

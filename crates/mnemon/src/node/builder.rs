@@ -132,6 +132,13 @@ impl NodeBuilder {
         Self(self.0.backup_keep_for(age))
     }
 
+    /// Keeps the changes of all strong tables beside the backups, so that they can be restored as of any moment since the
+    /// oldest scheduled one. It turns on history for those tables, and daily backups unless
+    /// [`backup_every`](Self::backup_every) is set. Default: off.
+    pub fn archive(self, is_on: bool) -> Self {
+        Self(self.0.archive(is_on))
+    }
+
     /// Lets the Unix group of the data and backup directories read them and their new files. By default, only the
     /// owner can.
     pub fn group_access(self, is_allowed: bool) -> Self {

@@ -13,6 +13,7 @@ mod derived;
 mod fetching;
 mod finding;
 mod global;
+mod history;
 mod hot_rows;
 mod imports;
 mod indexes;

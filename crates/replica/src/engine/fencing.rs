@@ -44,6 +44,7 @@ impl Engine {
         self.fail_pending_before_recovery();
         // This log may lack committed entries.
         self.context.shared.store.receipts.note_gap();
+        self.context.shared.store.restart_histories(last_member.0);
         self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
         self.machine.last_member = self.machine.last_member.max(last_member);
         // Add this member back in case it has applied its own removal. The other members are removed by log

@@ -53,6 +53,8 @@ pub(crate) fn load_at_start(engine: &mut Engine, known: &KnownDamage) -> Result<
     if let Some(cause) = first_damage(&shared.store).or_else(earlier) {
         engine.machine.quarantine = Quarantine::new(cause, engine.member.last_index(), estimates);
         shared.quarantine.follow(&engine.machine.quarantine);
+        // The replay skips commits, so the others may get different stamps.
+        shared.store.restart_histories(shared.store.now_ms());
     }
     Ok(())
 }
@@ -156,6 +158,8 @@ fn load_rows(engine: &mut Engine) -> Result<StateMachine, GroupError> {
     for copy in shared.store.copies() {
         shared.store.set_schema_version(&copy, copy.schema_version(), engine.machine.is_sealed(copy.id()));
     }
+    // A fenced table must never be closed up to this stamp.
+    shared.store.last_stamp.install(engine.base.last_stamp);
     Ok(before)
 }
 

@@ -290,6 +290,7 @@ impl Engine {
             machine: self.machine.clone(),
             tables: tables.to_vec(),
             locks: self.context.shared.store.locks.save(),
+            last_stamp: self.context.shared.store.last_stamp.get(),
             ..self.base.clone()
         }
     }

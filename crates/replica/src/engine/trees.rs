@@ -2,6 +2,8 @@
 
 use raft::eraftpb::{Message, MessageType};
 
+use mnemon_store::TableFiles;
+
 use super::Engine;
 use crate::error::GroupError;
 use crate::snapshots::Job;
@@ -36,7 +38,8 @@ impl Engine {
 
     /// Whether a restart would have to rebuild the trees from the checkpoints of a received snapshot.
     pub(super) fn has_unsaved_trees(&self) -> bool {
-        self.context.shared.store.is_disc_only() && !self.journal.directory.manifest().checkpoints.is_empty()
+        let files = &self.journal.directory.manifest().checkpoints;
+        self.context.shared.store.is_disc_only() && TableFiles::list(files).next().is_some()
     }
 
     /// Must not be called while a local snapshot is waiting to be published.

@@ -6,8 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::two_phase::{Claim, Claims, Groups, Stage, Step, TableIds, TransactionId, Unfinished};
-use mnemon_store::{Applied, Check, Commit, GroupId, Store, StoreError, TableId};
+use mnemon_store::two_phase::{
+    Claim, Claims, Groups, Stage, Step, StepResult, TableIds, TransactionId, Unfinished,
+};
+use mnemon_store::{Applied, Check, Commit, GroupId, Stamp, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -51,6 +53,9 @@ struct Prepared {
     primary: GroupId,
     tables: TableIds,
     commit: ByteBuf,
+    /// The group's last stamp at that time. Snapshots store it in [`Stamps`].
+    #[serde(skip)]
+    floor: Stamp,
 }
 
 /// A committed transaction for which this group is the primary.
@@ -59,6 +64,17 @@ struct Decision {
     index: u64,
     prepared: Groups,
     tables: TableIds,
+    /// Snapshots store it in [`Stamps`].
+    #[serde(skip)]
+    stamp: Stamp,
+}
+
+/// A group's last stamp, the floors of its prepared transactions and the stamps of its decisions. All are absent until a
+/// table has history, so that snapshots stay readable below format level 19.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stamps {
+    pub(crate) last: Stamp,
+    transactions: BTreeMap<TransactionId, Stamp>,
 }
 
 impl Transactions {
@@ -111,11 +127,28 @@ impl Transactions {
         self.queue.rebuild();
     }
 
+    /// The stamps for a snapshot, given the store's last one.
+    pub(crate) fn stamps(&self, last: Stamp) -> Stamps {
+        let floors =
+            self.holders.iter().filter_map(|(id, holder)| Some((*id, holder.prepared.as_ref()?.floor)));
+        let all = floors.chain(self.decisions.iter().map(|(id, decision)| (*id, decision.stamp)));
+        Stamps { last, transactions: all.filter(|(_, stamp)| *stamp != Stamp::NONE).collect() }
+    }
+
+    /// Restores the stamps that a snapshot stores separately.
+    pub(crate) fn restore_stamps(&mut self, stamps: &Stamps) {
+        for (id, &stamp) in &stamps.transactions {
+            let prepared = self.holders.get_mut(id).and_then(|holder| holder.prepared.as_mut());
+            prepared.into_iter().for_each(|prepared| prepared.floor = stamp);
+            self.decisions.entry(*id).and_modify(|decision| decision.stamp = stamp);
+        }
+    }
+
     /// Makes the readers of a store wait for the prepared transactions.
     pub(crate) fn announce_writes(&self, store: &Store) {
         for (id, holder) in &self.holders {
             if let Some(prepared) = &holder.prepared {
-                store.pending.insert(*id, prepared.index, &holder.claims);
+                store.pending.insert(*id, prepared.index, &holder.claims, prepared.floor);
             }
         }
     }
@@ -130,9 +163,9 @@ impl Transactions {
             };
             list.push((Unfinished { index: holder.renewed_at, stage }, tables));
         }
-        for (id, Decision { index, prepared, tables }) in &self.decisions {
+        for (id, Decision { index, prepared, tables, stamp }) in &self.decisions {
             list.push((
-                Unfinished { index: *index, stage: Stage::Decided(*id, prepared.clone()) },
+                Unfinished { index: *index, stage: Stage::Decided(*id, *stamp, prepared.clone()) },
                 tables.clone(),
             ));
         }
@@ -161,14 +194,14 @@ impl Transactions {
         self.aborted.iter().any(|last| last.coordinator == id.coordinator && id <= *last)
     }
 
-    fn inquire(&mut self, id: TransactionId) -> bool {
-        let is_committed = self.decisions.contains_key(&id);
-        if !is_committed && !self.is_aborted(id) {
+    fn inquire(&mut self, id: TransactionId) -> StepResult {
+        let decision = self.decisions.get(&id).map(|decision| decision.stamp);
+        if decision.is_none() && !self.is_aborted(id) {
             self.aborted.retain(|last| last.coordinator != id.coordinator);
             self.aborted.push(id);
             self.aborted.drain(..self.aborted.len().saturating_sub(MAX_ABORTED_COORDINATORS));
         }
-        is_committed
+        decision
     }
 }
 
@@ -184,21 +217,21 @@ impl StateMachine {
             Step::Lock(id, claims) => all.hold(id, Holder { renewed_at: index, claims, prepared: None }),
             Step::Unlock(id) => {
                 all.queue.cancel(Some(id), index);
-                return Ok(Answer::Step(all.unlock(id)));
+                return Ok(Answer::Step(all.unlock(id).then_some(Stamp::NONE)));
             }
-            Step::Prepare { id, primary, commit } => self.prepare(to.store, index, id, primary, commit)?,
+            Step::Prepare { id, primary, commit } => {
+                return self
+                    .prepare(to.store, index, id, primary, commit)
+                    .map(|floor| Answer::Step(Some(floor)));
+            }
             Step::Decide { id, prepared, commit } => {
                 return Ok(Answer::Commit(self.decide(to, index, id, prepared, &commit)));
             }
             Step::Inquire(id) => return Ok(Answer::Step(all.inquire(id))),
             Step::Resolve { id, is_committed } => {
-                let applied = self.resolve(to, index, id, is_committed);
-                // Readers must not proceed if a disk error has prevented the writes.
-                to.store.check_trees()?;
-                to.store.pending.remove(id);
-                applied
-                    .inspect_err(|cause| tracing::error!(%cause, "cannot apply a committed transaction"))?;
+                self.resolve(to, index, id, is_committed.then_some(Stamp::NONE))?
             }
+            Step::ResolveAt(id, stamp) => self.resolve(to, index, id, Some(stamp))?,
             Step::Forget(id) => drop(all.decisions.remove(&id)),
             Step::Renew(id) => match all.holders.get_mut(&id) {
                 Some(holder) => holder.renewed_at = index,
@@ -207,7 +240,7 @@ impl StateMachine {
             Step::Expire(until) => all.queue.cancel(None, until),
             Step::Explicit(step) => to.store.locks.apply(&step, self.time_ms)?,
         }
-        Ok(Answer::Step(true))
+        Ok(Answer::Step(Some(Stamp::NONE)))
     }
 
     /// Releases the transaction's own locks, and checks that it could lock `claims` without waiting. Returns the
@@ -239,6 +272,7 @@ impl StateMachine {
         sealed.map_or(Ok(tables), |table| Err(StoreError::WriteLocked(table)))
     }
 
+    /// Returns the floor of the transaction's stamp.
     fn prepare(
         &mut self,
         store: &Store,
@@ -246,7 +280,7 @@ impl StateMachine {
         id: TransactionId,
         primary: GroupId,
         encoded: ByteBuf,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Stamp, StoreError> {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(&encoded)? };
         let claims = with_unique_tables(store, Claims::of(&commit));
         let tables = self.admit(id, &commit, &claims)?;
@@ -255,10 +289,11 @@ impl StateMachine {
             primary != self.group || !self.transactions.decisions.contains_key(&id),
             "a transaction is prepared before its decision"
         );
-        store.pending.insert(id, index, &claims);
-        let prepared = Prepared { index, time_ms: self.time_ms, primary, tables, commit: encoded };
+        let floor = store.last_stamp.get();
+        store.pending.insert(id, index, &claims, floor);
+        let prepared = Prepared { index, time_ms: self.time_ms, primary, tables, commit: encoded, floor };
         self.transactions.hold(id, Holder { renewed_at: index, claims, prepared: Some(prepared) });
-        Ok(())
+        Ok(floor)
     }
 
     fn decide(
@@ -269,7 +304,7 @@ impl StateMachine {
         prepared: Groups,
         encoded: &[u8],
     ) -> Result<Applied, StoreError> {
-        let (store, commit) = (to.store, Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? });
+        let (store, mut commit) = (to.store, Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? });
         let claims = Claims::of(&commit);
         let tables = self.admit(id, &commit, &claims)?;
         if (!prepared.is_empty() || commit.requests().next().is_some()) && self.transactions.is_aborted(id) {
@@ -278,11 +313,13 @@ impl StateMachine {
         if !prepared.is_empty() {
             self.quarantine.note_decision(store, &commit);
         }
-        let applied = self.commit_with_receipt(store, &commit)?;
+        let stamp = if prepared.is_empty() { Stamp::NONE } else { choose_stamp(store, &mut commit) };
+        let applied = Applied { stamp, ..self.commit_with_receipt(store, &commit)? };
+        store.last_stamp.raise(stamp);
         self.recent_writes.record(&commit.ops, index);
         if !prepared.is_empty() {
             debug_assert!(!self.transactions.decisions.contains_key(&id), "a transaction is decided once");
-            self.transactions.decisions.insert(id, Decision { index, prepared, tables });
+            self.transactions.decisions.insert(id, Decision { index, prepared, tables, stamp });
         }
         if commit.successors().next().is_some() {
             self.apply_switch(to, index, id, &commit);
@@ -295,36 +332,72 @@ impl StateMachine {
         to: &Effects<'_>,
         index: u64,
         id: TransactionId,
-        is_committed: bool,
+        decision: StepResult,
+    ) -> Result<(), StoreError> {
+        let applied = self.finish_prepared(to, index, id, decision);
+        // Readers must not proceed if a disk error has prevented the writes.
+        to.store.check_trees()?;
+        to.store.last_stamp.raise(decision.unwrap_or_default());
+        to.store.pending.remove(id);
+        applied.inspect_err(|cause| tracing::error!(%cause, "cannot apply a committed transaction"))
+    }
+
+    fn finish_prepared(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        id: TransactionId,
+        decision: StepResult,
     ) -> Result<(), StoreError> {
         let Some(Holder { claims, prepared: Some(prepared), .. }) = self.transactions.release(id) else {
             return Ok(());
         };
-        match (self.is_switch(&claims, prepared.index), is_committed) {
-            (false, true) => return self.apply_prepared(to.store, index, &prepared),
-            (false, false) => {}
-            (true, true) => self.apply_switch(to, index, id, &Commit::decode(&prepared.commit)?),
-            (true, false) => self.release_switch(to, index, &Commit::decode(&prepared.commit)?),
+        match (self.is_switch(&claims, prepared.index), decision) {
+            (false, Some(stamp)) => return self.apply_prepared(to.store, index, &prepared, stamp),
+            (false, None) => {}
+            (true, Some(_)) => self.apply_switch(to, index, id, &Commit::decode(&prepared.commit)?),
+            (true, None) => self.release_switch(to, index, &Commit::decode(&prepared.commit)?),
         }
         Ok(())
     }
 
-    /// Applies the writes of a prepared commit, except those on tables that have been dropped since.
-    fn apply_prepared(&mut self, store: &Store, index: u64, prepared: &Prepared) -> Result<(), StoreError> {
+    /// Applies the writes of a prepared commit, except those on tables that have been dropped since. A transaction
+    /// without a stamp was prepared before any of these tables had history, and counts as preceding it.
+    fn apply_prepared(
+        &mut self,
+        store: &Store,
+        index: u64,
+        prepared: &Prepared,
+        stamp: Stamp,
+    ) -> Result<(), StoreError> {
         // A commit that checks the schema version passes a fence.
         let pass = |&table: &TableId| {
             let version = store.copy(table).ok()?.schema_version();
             (self.guards.creation_index(table) <= prepared.index).then_some(Check::Schema { table, version })
         };
-        let checks: Vec<_> = prepared.tables.iter().filter_map(pass).collect();
+        let mut checks: Vec<_> = prepared.tables.iter().filter_map(pass).collect();
         let commit = Commit::decode(&prepared.commit)?;
         store.locks.release_after(&commit);
         let mut ops = commit.ops;
         ops.retain(|op| checks.iter().any(|check| check.table() == op.table));
         self.recent_writes.record(&ops, index);
+        checks.extend(ops.first().map(|op| Check::Stamp { table: op.table, stamp }));
         let commit = Commit { time_ms: prepared.time_ms, checks, ops, with_before: false };
         self.quarantine.commit_prepared(store, &commit).map(drop)
     }
+}
+
+/// Gives the primary's part of a transaction a stamp above the last ones of all its groups, unless none has any.
+fn choose_stamp(store: &Store, commit: &mut Commit<'_>) -> Stamp {
+    let lowest =
+        commit.checks.extract_if(.., |check| check.stamp().is_some()).find_map(|check| check.stamp());
+    let last = store.last_stamp.get();
+    if lowest.is_none() && last == Stamp::NONE {
+        return Stamp::NONE;
+    }
+    let stamp = last.next(commit.time_ms).max(lowest.unwrap_or_default());
+    commit.checks.extend(commit.ops.first().map(|op| Check::Stamp { table: op.table, stamp }));
+    stamp
 }
 
 /// Adds a shared claim on each written table with a unique index, so that no other commit takes the same values.

@@ -3,6 +3,8 @@
 mod parameter;
 mod value;
 
+pub(super) use value::bytes;
+
 use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::command::argument::{arg, is};

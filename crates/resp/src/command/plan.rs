@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
-use mnemon_table::{Catalog, Table, partition_number};
+use mnemon_table::{Catalog, Table, TableError, partition_number};
 
 use crate::answer::Answer;
 use crate::command::request::Request;
@@ -116,6 +116,8 @@ pub(crate) enum Decision<'a> {
     Commit(Vec<Op<'a>>, FinishMany),
     /// Commit these operations on their tables.
     CommitAcross(Vec<TableOp<'a>>, FinishMany),
+    /// Fail, and discard the rest of the transaction too.
+    Refused(Box<TableError>),
 }
 
 impl Decision<'_> {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::{Row, Value};
-use mnemon_table::schema::{AccessMode, Attribute, AttributeType};
+use mnemon_table::schema::{AccessMode, Attribute, AttributeType, Schema};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, RecordRef, Term, TermRef, json};
 
@@ -231,10 +231,14 @@ fn database_json(row: &Row) -> Vec<u8> {
 /// # Errors
 /// Same as [`record_json`].
 pub(super) fn row_json(table: &Table, row: &Row) -> Result<Vec<u8>, TableError> {
+    row_json_in(table, &table.schema_of(row.version()), row)
+}
+
+/// Like [`row_json`], for a row whose schema is known.
+pub(super) fn row_json_in(table: &Table, schema: &Schema, row: &Row) -> Result<Vec<u8>, TableError> {
     if table.is_database() {
         return Ok(database_json(row));
     }
-    let schema = table.schema_of(row.version());
     let names = schema.attribute_names();
     if let Value::Bytes(body) = row.value() {
         return record_json(table, RecordRef::trusted(body), &names);

@@ -14,7 +14,6 @@
 
 use std::sync::Arc;
 
-use mnemon_store::Cause;
 use mnemon_table::{Detail, Event, Table, TableError};
 use mnemon_term::{Term, TermRef, json};
 
@@ -86,16 +85,6 @@ fn ended(table: Option<String>, left: usize) -> Vec<Reply> {
     vec![Reply::StaticBulk("t.unsubscribe"), name, Reply::Int(i64::try_from(left).unwrap_or(i64::MAX))]
 }
 
-fn cause_name(cause: Cause) -> &'static str {
-    match cause {
-        Cause::Write => "write",
-        Cause::Delete => "delete",
-        Cause::Expired => "expired",
-        Cause::Evicted => "evicted",
-        Cause::Clear => "clear",
-    }
-}
-
 /// An event as a message of a channel.
 pub(crate) fn event_message(table: &Table, channel: &[u8], event: &Event) -> Answer {
     let text = event_json(table, event).unwrap_or_else(|error| {
@@ -114,7 +103,7 @@ fn event_json(table: &Table, event: &Event) -> Result<Vec<u8>, TableError> {
     let begin = |name: &str, clock: u64| format!(r#"{{"event":"{name}","clock":{clock}"#).into_bytes();
     let mut text = match event {
         Event::Row { clock, cause, old, new } => {
-            let mut text = begin(cause_name(*cause), *clock);
+            let mut text = begin(cause.name(), *clock);
             if let Some(row) = new.as_ref().or(old.as_ref()) {
                 text.extend_from_slice(b",\"key\":");
                 text.extend(record::key_json(table, row));
@@ -158,7 +147,7 @@ fn event_parts(table: &Table, name: &str, detail: Detail, event: &Event) -> Resu
     let mut parts = vec![Reply::StaticBulk("t.event"), Reply::bulk(name)];
     match event {
         Event::Row { clock, cause, old, new } => {
-            parts.extend([Reply::StaticBulk(cause_name(*cause)), number(clock)]);
+            parts.extend([Reply::StaticBulk(cause.name()), number(clock)]);
             parts.push(match (new, old) {
                 (Some(new), _) => Reply::Bulk(record::row_json(table, new)?),
                 (None, Some(old)) => Reply::Bulk(record::key_json(table, old)),
@@ -206,7 +195,7 @@ mod tests {
         let error = record::replies(&table, &row, &mut Vec::new()).unwrap_err();
         assert!(matches!(&error, TableError::BadRecord { cause, .. } if cause.contains("key 7")), "{error}");
 
-        let event = Event::Row { clock: 1, cause: Cause::Write, old: None, new: Some(row) };
+        let event = Event::Row { clock: 1, cause: mnemon_store::Cause::Write, old: None, new: Some(row) };
         for answer in
             [event_message(&table, b"c", &event), event_answer(&table, "t", Detail::Detailed, &event)]
         {

@@ -13,8 +13,8 @@ use crate::command::splitting::Splitting;
 use crate::command::{
     acl, bits, channel, client, cluster, config, connection, counter, database, hash, hyperloglog, info,
     introspection, key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string,
-    subscription, table_backup, table_changes, table_conflicts, table_join, table_query, table_row,
-    table_schema, table_transform, table_wait, transaction,
+    subscription, table_backup, table_changes, table_conflicts, table_history, table_join, table_query,
+    table_row, table_schema, table_transform, table_wait, transaction,
 };
 
 /// Key positions.
@@ -360,6 +360,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("t.ttl", 3, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_ttl), "Change the time to live of a table's future writes").splits(Splitting::Alter).cost("O(1)"),
     entry("t.bounds", -2, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_schema::set_bounds), "Change the size limits of a table").splits(Splitting::Alter).cost("O(n) if the table had no limits, otherwise O(1)"),
     entry("t.transform", -2, WRITE | DENYOOM | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_transform::transform), "Convert a table's records to a new schema").splits(Splitting::Alter).cost("O(n)"),
+    entry("t.history", -2, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_history::set), "Keep a table's recent changes, or delete them").splits(Splitting::AnyNode).cost("O(p) in the number of partitions"),
+    entry("t.historyinfo", 2, READONLY | NO_MULTI, NO_KEYS, Table, Run::Schema(table_history::info), "Get the period and the consumers of a table's history").splits(Splitting::AnyNode).cost("O(n) in the changes that its consumers have not read"),
+    entry("t.feed", -3, READONLY | NO_MULTI | SKIP_SLOWLOG, NO_KEYS, Table, Run::Schema(table_history::feed), "Read a table's changes after a cursor").splits(Splitting::AnyNode).cost("O(n) in the changes returned, plus O(p) in the number of partitions"),
+    entry("t.consumer", 4, WRITE | NO_MULTI | AUDITED, NO_KEYS, Table, Run::Schema(table_history::consumer), "Create, move or delete a named consumer").splits(Splitting::AnyNode).cost("O(p) in the number of partitions"),
+    entry("t.ack", 5, WRITE | NOSCRIPT | FAST, NO_KEYS, Table, Run::Data(table_history::acknowledge), "Move a named consumer past a batch").cost("O(1)"),
+    entry("t.versions", -3, READONLY | NO_MULTI, NO_KEYS, Table, Run::Schema(table_history::versions), "List the recent changes of a key").splits(Splitting::AnyNode).cost("O(n) in the changes of the key's partition"),
     entry("t.wait", -3, READONLY | LOADING | NO_MULTI, NO_KEYS, Table, Run::Schema(table_wait::wait), "Wait until tables are loaded from disk").splits(Splitting::AnyNode).cost("O(t) in the number of tables named"),
     entry("t.backup", -1, ADMIN | DANGEROUS | NO_MULTI, NO_KEYS, Table, Run::Schema(table_backup::backup), "Take a backup of tables").splits(Splitting::AnyNode).cost("O(n); reads and writes continue"),
     entry("t.changes", 1, READONLY, NO_KEYS, Table, Run::Executor(table_changes::changes), "List long-running table changes").cost("O(1)"),

@@ -35,7 +35,7 @@ where
     })
 }
 
-fn text(args: Args<'_>, place: usize) -> String {
+pub(super) fn text(args: Args<'_>, place: usize) -> String {
     String::from_utf8_lossy(arg(args, place)).into_owned()
 }
 

@@ -98,14 +98,17 @@ impl PlanRunner<'_> {
             Plan::Guarded(keys, decide) => {
                 let rows = keys.into_iter().map(|key| self.row(home, key)).collect::<Result<Vec<_>, _>>();
                 match rows {
-                    Ok(rows) => self.decided(decide(home, args, &rows), args),
+                    Ok(rows) => self.decided(home, decide(home, args, &rows), args),
                     Err(refusal) => refusal,
                 }
             }
             Plan::Across(places, decide) => {
                 let row = |(table, key): &TableKey<'_>| self.row(table, key);
                 match places.iter().map(row).collect::<Result<Vec<_>, _>>() {
-                    Ok(rows) => self.decided(decide(&places, args, &rows), args),
+                    Ok(rows) => {
+                        let table = places.iter().map(|(table, _)| table).find(|table| !table.is_database());
+                        self.decided(table.unwrap_or(home), decide(&places, args, &rows), args)
+                    }
                     Err(refusal) => refusal,
                 }
             }
@@ -119,10 +122,14 @@ impl PlanRunner<'_> {
         }
     }
 
-    fn decided(&mut self, decision: Decision<'_>, args: Args<'_>) -> Answer {
-        let home = self.database;
+    fn decided(&mut self, home: &Arc<Table>, decision: Decision<'_>, args: Args<'_>) -> Answer {
         match decision {
             Decision::Answered(answer) => answer,
+            Decision::Refused(cause) => {
+                let refusal = self.commit.refuse(TableError::clone(&cause));
+                self.commit.unavailable.get_or_insert(cause);
+                refusal
+            }
             Decision::Commit(ops, finish) => {
                 let table = home.id();
                 let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();

@@ -213,11 +213,14 @@ impl Scenario {
             tables.push(table);
             tables.extend(random.chance(30).then_some(twin));
         }
-        let on_tables = Workload::value_variants().iter().filter(|one| **one != Workload::Servers);
+        let on_tables = Workload::value_variants()
+            .iter()
+            .filter(|one| !matches!(one, Workload::History | Workload::Servers));
         let mut workloads = some_of(&Vec::from_iter(on_tables.copied()), 6, random);
         if !workloads.contains(&Workload::Rows) {
             workloads.push(Workload::Rows);
         }
+        workloads.extend((seed % 11 < 4).then_some(Workload::History));
         let (operations, faults) = Default::default();
         Self { seed, nodes, settings: settings(nodes, random), tables, workloads, operations, faults }
     }

@@ -135,6 +135,9 @@ impl Observation {
         for copy in store.copies().iter().filter(|copy| store.journal().is_none() || copy.disc().is_some()) {
             let last_logged = copy.last_logged.load(Ordering::SeqCst);
             let (clock, bytes) = files.get(&u64::from(copy.id().0)).copied().unwrap_or_default();
+            let history_bytes = copy.unsaved_history_bytes(&directory.manifest().checkpoints);
+            seen.file_bytes += history_bytes;
+            seen.memory_bytes += history_bytes;
             seen.tables += 1;
             seen.last_logged = seen.last_logged.max(last_logged);
             if let Some(damage) = copy.damaged() {

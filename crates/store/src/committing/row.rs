@@ -33,6 +33,7 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::Locked { .. }
                 | Check::Locks { .. }
                 | Check::Pipeline { .. }
+                | Check::Stamp { .. }
                 | Check::Request { .. } => true,
                 Check::Scan { .. }
                 | Check::Listing { .. }
@@ -50,9 +51,11 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
         Check::Definition { digest, .. } => copy.definition_digest() == *digest,
-        Check::Locked { .. } | Check::Request { .. } | Check::Pipeline { .. } | Check::Successor { .. } => {
-            true
-        }
+        Check::Locked { .. }
+        | Check::Request { .. }
+        | Check::Pipeline { .. }
+        | Check::Successor { .. }
+        | Check::Stamp { .. } => true,
         // These are evaluated separately, because they fail with other errors.
         Check::SchemaEpoch { .. } | Check::Unused { .. } | Check::Locks { .. } => true,
         Check::Scan { .. } | Check::Listing { .. } => false,
@@ -68,7 +71,10 @@ impl Store {
             op,
             Op::Put { when: When::Always, expiry: Expiry::Never | Expiry::At(_), over_bytes_only: false, .. }
         );
-        let uses_old_row = copy.spec().kind == Kind::Bag || copy.is_subscribed() || copy.has_indexes();
+        let uses_old_row = copy.spec().kind == Kind::Bag
+            || copy.is_subscribed()
+            || copy.has_indexes()
+            || copy.history.is_recording();
         if is_overwrite && !uses_old_row && !copy.id().is_shared() { self.recent_ms() } else { self.now_ms() }
     }
 
@@ -88,7 +94,7 @@ impl Store {
         let at = copy.at(op.op.key()?);
         let answer = self.commit_row(copy, at, commit.time_ms, &op.op, Some(commit), given);
         Some(answer.map(|((clock, outcome), logged)| {
-            (Applied { clock, outcomes: [outcome].into(), before: None }, logged)
+            (Applied { clock, outcomes: [outcome].into(), ..Applied::default() }, logged)
         }))
     }
 
@@ -142,11 +148,13 @@ impl Store {
             unique::check_writes(copy, &indexes, std::iter::once((op, live)), &[], time_ms)?;
         }
         let reporting = copy.reporting();
-        let sequence = self.sequence(reporting != Reporting::Off);
+        let has_history = copy.history.is_recording();
+        let sequence = self.sequence(reporting != Reporting::Off || has_history);
         let mut context = self.context(time_ms);
+        context.recording = has_history.then(|| self.begin_recording(commit, time_ms));
         context.large = large;
         let logged = match pending_entry {
-            Some(pending_entry) => pending_entry.note(context.version)?,
+            Some(pending_entry) => pending_entry.note_stamped(context.version, context.stamp())?,
             None => None,
         };
         if !checks.is_empty() {
@@ -156,7 +164,7 @@ impl Store {
         let mut guard =
             RowGuard { copy, shard: shard_ref, indexes: &mut indexes, at, context: &mut context, reporting };
         let outcome = guard.apply(op);
-        self.publish(sequence, &mut context);
+        self.publish(sequence, &mut context, &[copy]);
         drop(indexes);
         drop(shard);
         Ok(((context.version, outcome), logged))

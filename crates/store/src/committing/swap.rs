@@ -265,6 +265,9 @@ impl LockSet<'_, '_> {
         }
         here.swap_totals(there);
         context.swaps += 1;
+        if let Some(recording) = &mut context.recording {
+            [here.id(), with].into_iter().for_each(|table| recording.replace_rows(table));
+        }
         let at = (context.version, context.swaps);
         here.swaps.note(Moved { at, to: there.id() }, context.keeping.is_some());
         there.swaps.note(Moved { at, to: here.id() }, context.keeping.is_some());

@@ -25,7 +25,7 @@ impl Store {
         claims: &Claims,
         switch: impl FnOnce() -> T,
     ) -> T {
-        self.pending.insert(id, index, claims);
+        self.pending.insert(id, index, claims, self.last_stamp.get());
         drop(self.context(0));
         let result = switch();
         self.counters.schema_epoch.fetch_add(1, Ordering::SeqCst);
@@ -48,15 +48,17 @@ impl Store {
         let shards = ShardLocks::take(&locations.copies, locations.needs(&commit));
         let mut held = LockSet { copies: &locations.copies, shards, indexes: Vec::new() };
         held.mark_swaps(&commit, &locations, self.clock())?;
-        let sequence = self.sequence(locations.copies.iter().any(|copy| copy.is_subscribed()));
+        let has_history = locations.copies.iter().any(|copy| copy.history.is_recording());
+        let sequence = self.sequence(has_history || locations.copies.iter().any(|copy| copy.is_subscribed()));
         let mut context = self.context(commit.time_ms);
-        entry.map(|entry| entry.note(context.version)).transpose()?;
+        context.recording = has_history.then(|| self.begin_recording(None, commit.time_ms));
+        entry.map(|entry| entry.note_stamped(context.version, context.stamp())).transpose()?;
         changes.iter().try_for_each(|change| self.install(change))?;
         for (&(_, with), location) in swaps.iter().zip(&locations.ops) {
             held.swap_rows(location.copy, with, &mut context);
             locations.copies[location.copy].clear_damage();
         }
-        self.publish(sequence, &mut context);
+        self.publish(sequence, &mut context, &locations.copies);
         Ok(())
     }
 }

@@ -111,6 +111,8 @@ impl Store {
             return Ok(());
         }
         if let Some(journal) = self.journal() {
+            // The rows matter more than their history, which only a crash can then shorten.
+            drop(self.save_changes(copy));
             journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         }
         let (tree, generation) = match &batch.tree {

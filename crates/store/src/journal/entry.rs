@@ -1,7 +1,7 @@
 //! The encoding of a journal entry: the commit clock, followed by the commit or schema change.
 //!
-//! Layout: clock (8 bytes, little endian), then the postcard form of [`Entry`]. The order of variants and fields is the
-//! format; `docs/internals/formats.md` gives its history.
+//! Layout: clock (8 bytes, little endian), the postcard form of [`Entry`], and the stamp (8 bytes, little endian) if
+//! there is one. The order of variants and fields is the format; `docs/internals/formats.md` gives its history.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,10 +9,13 @@ use crate::commit::TableOp;
 use crate::encoding;
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::history::HistoryStep;
 use crate::op::Op;
 use crate::replica::SchemaChange;
+use crate::stamp::Stamp;
 
 const CLOCK_LEN: usize = 8;
+pub(super) const STAMP_LEN: usize = 8;
 /// Initial buffer capacity. It fits most entries, so encoding rarely reallocates.
 const INITIAL_CAPACITY: usize = 160;
 
@@ -22,6 +25,7 @@ pub(super) enum EntryRef<'e, 'a> {
     Commit { time_ms: u64, ops: Vec<OpRef<'e, 'a>> },
     Schema(&'e SchemaChange),
     Switch { time_ms: u64, ops: Vec<OpRef<'e, 'a>>, changes: &'e [SchemaChange] },
+    History { table: TableId, step: &'e HistoryStep },
 }
 
 /// A borrowed [`TableOp`], without the [name](Op::Named) of its event, which replay does not need.
@@ -54,6 +58,13 @@ pub(crate) enum Entry<'a> {
         /// The tables that were defined or replaced.
         changes: Vec<SchemaChange>,
     },
+    /// A step of a table's history. In a cluster, it needs format level 19.
+    History {
+        /// The table.
+        table: TableId,
+        /// The step.
+        step: HistoryStep,
+    },
 }
 
 /// Encodes an entry, with a placeholder for the clock.
@@ -69,16 +80,23 @@ pub(super) fn set_clock(bytes: &mut [u8], clock: u64) {
     }
 }
 
-/// The clock and the entry.
+pub(super) fn append_stamp(bytes: &mut Vec<u8>, stamp: Stamp) {
+    if stamp != Stamp::NONE {
+        bytes.extend_from_slice(&stamp.0.to_le_bytes());
+    }
+}
+
+/// The clock, the entry and its stamp.
 ///
 /// # Errors
 /// `Encoding`.
-pub(crate) fn decode(bytes: &[u8]) -> Result<(u64, Entry<'_>), StoreError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<(u64, Entry<'_>, Stamp), StoreError> {
     let broken = |cause: String| StoreError::Encoding(format!("a log entry is invalid: {cause}"));
     let (clock, rest) =
         bytes.split_first_chunk::<CLOCK_LEN>().ok_or_else(|| broken("it is too short".to_owned()))?;
-    let entry = encoding::decode(rest).map_err(broken)?;
-    Ok((u64::from_le_bytes(*clock), entry))
+    let (entry, rest) = encoding::take(rest).map_err(broken)?;
+    let stamp = rest.first_chunk::<STAMP_LEN>().map_or(0, |stamp| u64::from_le_bytes(*stamp));
+    Ok((u64::from_le_bytes(*clock), entry, Stamp(stamp)))
 }
 
 #[cfg(test)]
@@ -93,12 +111,13 @@ mod tests {
         let to_note = EntryRef::Commit { time_ms: 5, ops: vec![OpRef { table: TableId(3), op: &op }] };
         let mut bytes = encode(&to_note).unwrap();
         set_clock(&mut bytes, 9);
+        append_stamp(&mut bytes, Stamp(4));
         let ops = vec![TableOp { table: TableId(3), op: op.clone() }];
-        assert_eq!(decode(&bytes).unwrap(), (9, Entry::Commit { time_ms: 5, ops }));
+        assert_eq!(decode(&bytes).unwrap(), (9, Entry::Commit { time_ms: 5, ops }, Stamp(4)));
 
         let change = SchemaChange::Create { table: TableId(1), spec: TableOptions::new(Kind::Bag) };
         let bytes = encode(&EntryRef::Schema(&change)).unwrap();
-        assert_eq!(decode(&bytes).unwrap(), (0, Entry::Schema(change)));
+        assert_eq!(decode(&bytes).unwrap(), (0, Entry::Schema(change), Stamp::NONE));
         assert!(decode(&bytes[..4]).is_err() && decode(&[0xff; 20]).is_err());
     }
 }

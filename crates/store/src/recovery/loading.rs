@@ -22,12 +22,14 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::gate::Damage;
+use crate::history::{Recording, SavedHistory};
 use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
 use crate::recovery::{LoggedOp, LoggedOps, swap};
 use crate::row_guard::CommitContext;
 use crate::row_image;
+use crate::stamp::Stamp;
 use crate::store::Store;
 
 /// The number of log entries applied between checks of the stop flag.
@@ -74,6 +76,7 @@ impl fmt::Display for LoadFailure {
 pub(crate) struct TableLoad {
     pub(super) copy: Arc<TableReplica>,
     pub(super) checkpoint: Option<TableFiles>,
+    pub(crate) history: Option<SavedHistory>,
     pub(super) logged: LoggedOps,
     pub(super) indexes: BTreeSet<IndexId>,
     /// The error, if the table's on-disk rows cannot be read.
@@ -91,12 +94,13 @@ impl TableLoad {
         indexes: Vec<IndexId>,
     ) -> Self {
         let indexes = indexes.into_iter().collect();
-        Self { copy, checkpoint, logged: LoggedOps::default(), indexes, broken: None, swapped: Vec::new() }
+        let (history, logged, broken, swapped) = Default::default();
+        Self { copy, checkpoint, history, logged, indexes, broken, swapped }
     }
 
     /// Whether the table has nothing to load.
     pub(super) fn is_empty(&self) -> bool {
-        self.checkpoint.is_none() && self.logged.is_empty() && self.broken.is_none()
+        self.checkpoint.is_none() && self.history.is_none() && self.logged.is_empty() && self.broken.is_none()
     }
 
     /// Drops on-disk indexes that the table no longer has.
@@ -297,6 +301,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     fn give_up(&self, load: &TableLoad, cause: &StoreError) -> Result<(), StoreError> {
         let copy = &load.copy;
         copy.clear_without_events(self.store.clock());
+        copy.history.end();
         for index in &load.indexes {
             self.store.add_index(copy, index)?;
         }
@@ -318,6 +323,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         load.copy.set_damage(Damage::of_load(cause, None));
         let others = load.swapped.iter().filter_map(|table| self.store.copy(*table).ok());
         for other in others.filter(|other| other.id() != load.copy.id()) {
+            other.history.end();
             other.set_damage(Damage::of_load(&swap::damaged_with(load.copy.id(), cause), None));
             (self.loaded)(other.id());
         }
@@ -383,6 +389,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     /// Applies the log entries, builds the indexes, and opens the table.
     fn finish(&self, load: &TableLoad) -> Result<(), StoreError> {
         let copy = &load.copy;
+        load.history.iter().for_each(|saved| saved.load(&copy.history, &**self.disc, self.node));
         let mut log = EntryReader::new(self.disc.clone(), self.node);
         for entries in load.logged.chunks(ENTRIES_PER_STOP_CHECK) {
             if self.stop.load(Ordering::Relaxed) {
@@ -427,11 +434,12 @@ fn read_entry<'l>(
 
 /// Applies an entry's operations on the rows that were in the table `home`, following swaps.
 fn apply(store: &Store, copy: &TableReplica, mut home: TableId, bytes: &[u8]) -> Result<(), StoreError> {
-    let (clock, entry) = entry::decode(bytes)?;
+    let (clock, entry, stamp) = entry::decode(bytes)?;
     if let Entry::Commit { time_ms, ops } | Entry::Switch { time_ms, ops, .. } = entry {
-        let mut outcome = None;
+        let (mut context, mut outcome) = (CommitContext::new(clock, time_ms, None), None);
+        context.recording = (stamp != Stamp::NONE).then(|| Recording::new(stamp));
         for op in &ops {
-            let mut context = CommitContext::new(clock, time_ms, None);
+            context.removed = None;
             context.follow(&op.op, outcome.take().as_ref());
             if let Op::Swap { with } = op.op {
                 home = swap::moved((op.table, with), home);
@@ -439,6 +447,10 @@ fn apply(store: &Store, copy: &TableReplica, mut home: TableId, bytes: &[u8]) ->
                 outcome = Some(store.reapply(copy, &mut context, &op.op)?);
             }
         }
+        context
+            .recording
+            .iter_mut()
+            .for_each(|recording| recording.add_to(copy, store.limits().change_bytes()));
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Replay of logged operations.
 
-use crate::apply::apply;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::Reporting;
@@ -25,6 +24,10 @@ impl Store {
     ) -> Result<Result<Outcome, OpError>, StoreError> {
         let Some(key) = op.key() else {
             if matches!(op, Op::Clear) {
+                if let Some(recording) = &mut context.recording {
+                    let shards = Vec::from_iter(copy.shards.iter().map(|shard| shard.read()));
+                    recording.clear(copy, &Vec::from_iter(shards.iter().map(|shard| &**shard)));
+                }
                 copy.clear_without_events(context.version);
             }
             return Ok(Ok(Outcome::Int(0)));
@@ -41,7 +44,7 @@ impl Store {
         let mut guard =
             RowGuard { copy, shard, indexes: &mut indexes, at, context, reporting: Reporting::Off };
         // An operation that failed originally fails again and changes nothing.
-        let outcome = apply(&mut guard, op);
+        let outcome = guard.apply(op);
         shard.release();
         Ok(outcome)
     }

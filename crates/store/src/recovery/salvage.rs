@@ -117,8 +117,9 @@ impl Store {
             let id = copy.id();
             let logged = replay.logged.remove(&id).unwrap_or_default();
             let indexes = replay.indexes.remove(&id).unwrap_or_default();
-            let load =
-                TableLoad { copy, checkpoint: None, logged, indexes, broken: None, swapped: Vec::new() };
+            // Rows may be missing.
+            copy.history.end();
+            let load = TableLoad { logged, indexes, ..TableLoad::of_image(copy, None, Vec::new()) };
             load.drop_obsolete_indexes(self)?;
             load.apply(self, &mut salvage.entry_reader(), &Vec::from_iter(load.logged.iter()))?;
             load.missing_indexes().try_for_each(|index| self.add_index(&load.copy, index))?;

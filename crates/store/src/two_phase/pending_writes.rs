@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::{Claims, TableIds, TransactionId};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::stamp::Stamp;
 
 /// The prepared transactions that write to a store.
 #[derive(Default)]
@@ -29,6 +30,8 @@ struct Pending {
     /// The log index of the `Prepare`.
     index: u64,
     claims: Claims,
+    /// The store's last stamp at that time. The transaction's is higher.
+    floor: Stamp,
     /// The time since boot at which this replica has learned of it.
     since: Duration,
     /// Dropped when the transaction is resolved.
@@ -58,11 +61,16 @@ impl PendingWrites {
     }
 
     /// Adds a transaction that was prepared at log index `index`, unless it only reads.
-    pub fn insert(&self, id: TransactionId, index: u64, claims: &Claims) {
+    pub fn insert(&self, id: TransactionId, index: u64, claims: &Claims, floor: Stamp) {
         if claims.iter().any(|claim| claim.is_exclusive) {
             let since = mnemon_platform::since_boot();
-            let pending =
-                || Pending { index, claims: claims.clone(), since, is_closed: watch::Sender::new(false) };
+            let pending = || Pending {
+                index,
+                claims: claims.clone(),
+                floor,
+                since,
+                is_closed: watch::Sender::new(false),
+            };
             self.change(|all| _ = all.entry(id).or_insert_with(pending));
         }
     }
@@ -94,6 +102,15 @@ impl PendingSet {
     #[must_use]
     pub fn covers(&self, table: TableId, key: Option<&[u8]>) -> bool {
         self.0.values().any(|pending| pending.claims.writes(table, key))
+    }
+
+    /// A stamp below those of all transactions that write to a table, if there are any.
+    pub(crate) fn floor(&self, table: TableId) -> Option<Stamp> {
+        self.0
+            .values()
+            .filter(|pending| pending.claims.writes(table, None))
+            .map(|pending| pending.floor)
+            .min()
     }
 
     /// The tables that are written.

@@ -16,6 +16,7 @@ mod duplicates;
 mod eventual;
 mod fence;
 pub(super) mod fencing;
+mod history;
 pub(super) mod layout_changes;
 mod local;
 mod plan;
@@ -42,6 +43,7 @@ use crate::router::row_stream::{RowChange, RowStream};
 use crate::schema::Schema;
 use crate::table::Table;
 use fence::Fenced;
+use history::HistoryCopy;
 use target::Target;
 
 pub(super) use duplicates::Duplicates;
@@ -76,6 +78,8 @@ struct Copying<'m> {
     target: Target<'m>,
     mapping: Option<RowMapping>,
     rekeying: Option<Rekeying>,
+    /// Absent if the source has no history, or if the records change.
+    history: Option<HistoryCopy>,
     fenced: Option<Fenced<'m>>,
     /// The number of fences that have exceeded their time limit.
     lifted_fences: u8,
@@ -95,6 +99,10 @@ impl<'m> Migration<'m, '_> {
     async fn fill(&self, mut copying: Copying<'m>) -> Result<(Copying<'m>, u64), TableError> {
         // Fail before the rows are copied, if possible.
         self.await_quorum(copying.target.groups(self.admin)).await?;
+        if copying.mapping.is_none() && copying.rekeying.is_none() {
+            let history = HistoryCopy::begin(self.source, &copying.target).await;
+            copying.history = history.map_err(TableError::before_switch)?;
+        }
         let mut restarts = 0;
         loop {
             match self.copy(&mut copying).await {
@@ -154,6 +162,9 @@ impl<'m> Migration<'m, '_> {
             self.catch_up(&mut streams, copying, rows).await?;
             self.progress.enter("switching", 0);
             if self.fenced_round(&mut streams, copying).await? {
+                if let Some(history) = copying.history.take() {
+                    history.finish(self.source, &copying.target).await?;
+                }
                 return Ok(records);
             }
             tokio::time::sleep(PAUSE_BETWEEN_FENCES).await;
@@ -185,6 +196,9 @@ impl<'m> Migration<'m, '_> {
         streams: &mut [RowStream],
         copying: &mut Copying<'m>,
     ) -> Result<u64, TableError> {
+        if let Some(history) = &mut copying.history {
+            history.catch_up(self.source, &copying.target).await?;
+        }
         let Round { rows, .. } = self.round(streams, copying).await?;
         let deferred = copying.take_deferred();
         copying.write(self.source, deferred).await.map(|()| rows)
@@ -228,7 +242,15 @@ impl<'m> Migration<'m, '_> {
 
 impl<'m> Copying<'m> {
     fn new(target: Target<'m>, mapping: Option<RowMapping>) -> Self {
-        Self { target, mapping, rekeying: None, fenced: None, lifted_fences: 0, deferred: BTreeMap::new() }
+        Self {
+            target,
+            mapping,
+            rekeying: None,
+            history: None,
+            fenced: None,
+            lifted_fences: 0,
+            deferred: BTreeMap::new(),
+        }
     }
 
     /// Writes changes to the target. Its rows were read at different times, so two may have the same unique values

@@ -1,4 +1,4 @@
-//! Background maintenance: deletes expired rows, follows the system clock, removes dropped subscriptions and
+//! Background maintenance: deletes expired rows, follows the system clock, trims histories, removes dropped subscriptions and
 //! closes overdue snapshots.
 
 mod memory_limit;
@@ -44,6 +44,8 @@ pub struct Maintenance {
     directory: Arc<SharedDirectory>,
     local: Arc<LocalGroup>,
     next_removal: NextRemoval,
+    /// The monotonic time at which the histories are maintained again.
+    next_histories_ms: AtomicU64,
     memory_limit: MemoryLimit,
     memory: Arc<MemoryBudget>,
 }
@@ -53,7 +55,14 @@ impl Maintenance {
         let local = directory.load().local.clone();
         let (next_removal, memory_limit) = (NextRemoval::default(), MemoryLimit::default());
         let memory = local.store().memory.clone();
-        let maintenance = Arc::new(Self { directory, local, next_removal, memory_limit, memory });
+        let maintenance = Arc::new(Self {
+            directory,
+            local,
+            next_removal,
+            next_histories_ms: AtomicU64::new(0),
+            memory_limit,
+            memory,
+        });
         maintenance.memory().set_rows(Arc::<Self>::downgrade(&maintenance));
         maintenance
     }
@@ -75,6 +84,7 @@ impl Maintenance {
         let expired = self.expire_rows();
         self.follow_clock(expired);
         self.end_subscriptions();
+        self.maintain_histories();
         self.close_snapshots();
         expired
     }
@@ -112,6 +122,18 @@ impl Maintenance {
                 table.prune_subscribers();
             }
         });
+    }
+
+    /// Deletes old changes, and begins or ends histories to match their settings, at most once per second.
+    pub fn maintain_histories(&self) {
+        let monotonic_ms = self.store().monotonic_ms();
+        if monotonic_ms >= self.next_histories_ms.load(Ordering::Relaxed) {
+            self.next_histories_ms
+                .store(monotonic_ms.saturating_add(MAX_CHECK_INTERVAL_MS), Ordering::Relaxed);
+            let directory = self.directory.load();
+            directory.each_store(Store::trim_histories);
+            directory.replicas().for_each(crate::history::follow_setting);
+        }
     }
 
     /// Closes snapshots that are past their deadline, and frees the rows that only they referenced. Returns the

@@ -31,11 +31,11 @@ impl Directory {
         StoredDefinition::parse(placeholder, copy.definition()).ok()
     }
 
-    /// Whether a database is protected. Its placeholder decides, if it has one.
-    pub(crate) fn is_database_protected(&self, number: usize) -> bool {
+    /// Reads a setting of a database. Its placeholder decides, if it has one.
+    pub(crate) fn database_setting<T: Default>(&self, number: usize, read: fn(&Schema) -> T) -> T {
         match self.placeholder_definition(DATABASE_NAMES[number]) {
-            Some(stored) => stored.schema().is_protected(),
-            None => self.local.used_database(number).is_some_and(|table| table.schema().is_protected()),
+            Some(stored) => read(stored.schema()),
+            None => self.local.used_database(number).map(|table| read(&table.schema())).unwrap_or_default(),
         }
     }
 

@@ -94,7 +94,12 @@ impl LocalTable {
             let snapshot = self.settled_snapshot(SNAPSHOT_TTL_MS).await?;
             (snapshot.clock(), Source::Snapshot(Arc::new(snapshot)))
         };
-        let id = self.open_session(Mutex::new(Sender::new(source)), IDLE_LIMIT)?;
+        let mut sender = Sender::new(source);
+        if is_live && self.copy().history_usage().is_some() {
+            // The target must delete these rows itself, or the history would never report their expiry.
+            sender.scan = Scan::all().with_expired();
+        }
+        let id = self.open_session(Mutex::new(sender), IDLE_LIMIT)?;
         Ok(Reply::Session { id, reply: Box::new(Reply::of_count(clock)) })
     }
 

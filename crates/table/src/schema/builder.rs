@@ -3,6 +3,7 @@
 use mnemon_store::{Durability, Kind};
 
 use crate::TableError;
+use crate::history::HistorySetting;
 use crate::schema::definition::{Definition, PARTITION, check_new_name};
 use crate::schema::record_type::RecordTypeCell;
 use crate::schema::{
@@ -53,6 +54,7 @@ impl SchemaBuilder {
             is_protected: false,
             is_declared_local: false,
             definition_history: None,
+            history: None,
             lacks_placement: false,
             record_type: RecordTypeCell::default(),
         };
@@ -126,6 +128,12 @@ impl SchemaBuilder {
     #[doc(hidden)]
     pub fn protected(mut self, is_protected: bool) -> Self {
         self.definition.is_protected = is_protected;
+        self
+    }
+
+    /// Programs use `Node::set_history`, which checks the cluster's format level.
+    pub(crate) fn history(mut self, setting: Option<HistorySetting>) -> Self {
+        self.definition.history = setting;
         self
     }
 

@@ -4,6 +4,7 @@ use mnemon_store::{Durability, IndexId, Kind};
 use mnemon_term::{Collation, MAX_ARITY};
 use serde::{Deserialize, Serialize};
 
+use crate::history::HistorySetting;
 use crate::schema::record_type::RecordTypeCell;
 use crate::schema::{AccessMode, Attribute, Consistency, DefinitionHistory, Placement, Schema, Storage};
 use crate::{TableError, partition_number};
@@ -72,6 +73,8 @@ pub(crate) struct Definition {
     pub(crate) is_declared_local: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) definition_history: Option<Box<DefinitionHistory>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<HistorySetting>,
     /// Whether the placement stands in for a default that the node did not know yet. No table has such a schema.
     #[serde(skip)]
     pub(crate) lacks_placement: bool,

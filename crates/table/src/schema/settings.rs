@@ -6,9 +6,10 @@ use mnemon_term::Collation;
 use super::definition::Definition;
 use super::{AccessMode, DefinitionHistory, Schema};
 use crate::TableError;
+use crate::history::HistorySetting;
 
-/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation, lock epoch, protection
-/// and history of definitions.
+/// A table's indexes, collations, access mode, time to live, bounds, load order, annotation, lock epoch, protection,
+/// history and earlier definitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
@@ -22,6 +23,7 @@ pub(crate) struct Settings {
     lock_epoch: Option<u64>,
     is_protected: bool,
     definition_history: Option<Box<DefinitionHistory>>,
+    history: Option<HistorySetting>,
 }
 
 impl Schema {
@@ -42,6 +44,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history: self.0.definition_history.clone(),
+            history: self.0.history,
         }
     }
 
@@ -66,6 +69,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history,
+            history,
         } = settings;
         Self::try_from(Definition {
             indexes,
@@ -79,6 +83,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history,
+            history,
             version,
             ..self.0.clone()
         })

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::queue::Queue;
 use crate::locks::lock::Resource;
-use crate::system_table::SystemTable;
+use mnemon_table::SystemTable;
 
 /// How long an owner keeps its locks without renewing them.
 pub(super) const LEASE_MS: u64 = 5_000;

@@ -310,7 +310,7 @@ fn a_prepared_switch_outlasts_its_owner_and_ends_as_it_is_resolved() {
         };
         assert!(matches!(group.apply(OTHER, prepare()), Answer::Failed(StoreError::Cancelled)), "no fence");
         group.guarded(MOVER, GuardedChange::Fence { table, fence: DECIDING }).unwrap();
-        assert!(matches!(group.apply(OTHER, prepare()), Answer::Step(true)));
+        assert!(matches!(group.apply(OTHER, prepare()), Answer::Step(Some(_))));
 
         group.guarded(MOVER, GuardedChange::Unfence { table, fence: DECIDING.id }).unwrap();
         group.guarded(MOVER, GuardedChange::Release(successor)).unwrap();

@@ -1,5 +1,6 @@
 //! The steps of two-phase commits in awkward orders, applied to one state machine.
 
+use mnemon_store::history::{HistoryLimits, HistoryStatus, HistoryStep};
 use mnemon_store::receipts::RequestId;
 use mnemon_store::{
     Fence, GuardedChange, Kind, ManualClock, NewTable, Op, Precondition, StoreConfig, TableOp, TableOptions,
@@ -99,11 +100,21 @@ impl Group {
     fn step(&mut self, step: Step) -> Result<bool, StoreError> {
         let number = self.propose(Body::Transaction(step));
         match &self.answers[&number] {
-            Answer::Step(flag) => Ok(*flag),
+            Answer::Step(result) => Ok(result.is_some()),
             Answer::Commit(Ok(_)) => Ok(true),
             Answer::Commit(Err(cause)) | Answer::Failed(cause) => Err(cause.clone()),
             other => panic!("{other:?}"),
         }
+    }
+
+    fn with_history() -> Self {
+        let (mut group, limits) = (Self::new(), HistoryLimits { age_ms: 1_000, bytes: 1 << 20 });
+        group.propose(Body::History(TABLE, HistoryStep::Keep { setting: 1, limits, epoch: 7 }));
+        group
+    }
+
+    fn history(&self) -> HistoryStatus {
+        self.shared.store.history(&self.shared.store.copy(TABLE).unwrap()).unwrap().unwrap().status
     }
 
     fn value(&self, key: &str) -> String {
@@ -289,4 +300,40 @@ fn a_commit_that_depends_on_a_lock_goes_first_but_fails_once_the_lock_is_lost() 
     assert_eq!(group.step(Step::Unlock(id(2))), Ok(true));
     assert!(matches!(group.step(decide(2, &dependent)), Err(StoreError::Conflict { .. })));
     assert_eq!(group.value("k"), "ab");
+}
+
+#[test]
+fn a_prepared_transaction_keeps_its_stamp_from_being_closed() {
+    let mut group = Group::with_history();
+    let floor = group.history().closed;
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    group.propose(Body::Commit(append("j", "a")));
+    group.propose(Body::History(TABLE, HistoryStep::Advance(Stamp::end_of(50))));
+    assert_eq!(group.history().closed, floor);
+    group.step(Step::resolve(id(1), Some(Stamp::end_of(20)))).unwrap();
+    assert_eq!((group.history().newest, group.history().closed), (Stamp::end_of(20), Stamp::end_of(50)));
+}
+
+#[test]
+fn a_decision_is_stamped_above_the_floors_of_its_other_groups() {
+    let (mut group, mut commit) = (Group::with_history(), append("k", "a"));
+    commit.checks.push(Check::Stamp { table: TABLE, stamp: Stamp::end_of(90) });
+    group.step(decide(1, &commit)).unwrap();
+    let inquiry = group.propose(Body::Transaction(Step::Inquire(id(1))));
+    assert!(matches!(group.answers[&inquiry], Answer::Step(Some(stamp)) if stamp == Stamp::end_of(90)));
+    assert_eq!(group.history().newest, Stamp::end_of(90));
+}
+
+/// The table's next group begins above the `last` that the migration has read, and knows nothing of later stamps.
+#[test]
+fn a_fence_freezes_the_closed_stamp() {
+    let mut group = Group::with_history();
+    group.propose(Body::Commit(append("k", "a")));
+    group.propose(Body::Guarded(GuardedChange::Fence {
+        table: TABLE,
+        fence: Fence { id: 1, placeholder: None },
+    }));
+    let handed_over = group.history().last;
+    group.propose(Body::History(TABLE, HistoryStep::Advance(Stamp::end_of(50))));
+    assert!(group.history().closed <= handed_over, "{:?}", group.history());
 }

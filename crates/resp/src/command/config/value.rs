@@ -22,7 +22,7 @@ pub(super) fn natural(text: &str, range: RangeInclusive<i64>) -> Result<u64, Str
 }
 
 /// Parses a byte count with one of Redis's units: `k` is 1000, `kb` is 1024, and so on.
-pub(super) fn bytes(text: &str) -> Option<u64> {
+pub(crate) fn bytes(text: &str) -> Option<u64> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(digits)?;
     let factor: u64 = match unit.to_ascii_lowercase().as_str() {

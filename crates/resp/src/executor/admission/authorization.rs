@@ -5,7 +5,7 @@
 //! restricted to `default` and to operators whose role allows them.
 
 use mnemon_channels::Kind;
-use mnemon_table::DATABASES;
+use mnemon_table::{DATABASES, SystemTable};
 
 use crate::answer::Answer;
 use crate::client::table_of_channel;
@@ -57,6 +57,7 @@ const BLIND_WRITES: &[&str] = &[
     "t.access",
     "t.protect",
     "t.ttl",
+    "t.history",
     "t.bounds",
     "t.transform",
     "t.cancel",
@@ -104,6 +105,10 @@ impl Executor {
                 "NOPERM this user has no permissions to run the '{name}' command"
             )));
         }
+        // A consumer's position belongs to the readers of its table.
+        if matches!(command.name, "t.ack" | "t.consumer") {
+            return (!self.user.may_read(arg(args, 1))).then_some(NO_TABLE);
+        }
         let writes = command.has(flag::WRITE);
         let returns = args.iter().skip(2).any(|option| match command.name {
             "set" => is("GET", option),
@@ -149,6 +154,9 @@ pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> V
         }
         if command.name == "t.backup" {
             return table_backup::parse(args).tables.into_iter().flatten().map(String::into_bytes).collect();
+        }
+        if command.name == "t.ack" {
+            return vec![SystemTable::CONSUMERS.name().into()];
         }
         if command.name == "t.wait" {
             return args.iter().skip(2).map(<[u8]>::to_vec).collect();

@@ -43,6 +43,7 @@ impl Decider {
         };
         Ok(match decision {
             Decision::Answered(answer) => Err(answer),
+            Decision::Refused(cause) => return Err(*cause),
             Decision::Commit(ops, finish) => {
                 attempt.defer(ops.into_iter().map(|op| TableOp { table: home.id(), op }));
                 Ok(finish)

@@ -1,10 +1,11 @@
-//! Sets or removes the protection of a database, the only part of its schema that can change.
+//! Changes the protection or the history of a database, the only parts of its schema that can change.
 //!
-//! The mark is stored with the rows, so that it moves with them, and in the database's placeholder, where every node
+//! The setting is stored with the rows, so that it moves with them, and in the database's placeholder, where every node
 //! reads it. Partitioned and eventual databases have no single log, so only their placeholder has it.
 
 use mnemon_store::{GroupId, SchemaJob, StoreError};
 
+use super::settings::SettingsChange;
 use crate::admin::Admin;
 use crate::directory::PARTITIONS;
 use crate::error::TableError;
@@ -13,10 +14,10 @@ use crate::table_version::TableVersion;
 
 /// # Errors
 /// `NoCopy` if the database has one log, and this node has no replica; `Transforming` if it is being moved.
-pub(super) async fn set(admin: &Admin, name: &str, is_on: bool) -> Result<(), TableError> {
+pub(super) async fn set(admin: &Admin, name: &str, change: SettingsChange<'_>) -> Result<(), TableError> {
     let _changing = admin.changing.lock().await;
     let moving = || TableError::Transforming(name.to_owned());
-    let marked = |schema: &Schema| schema.alter().version(schema.version()).protected(is_on).build();
+    let marked = |schema: &Schema| change(schema)?.alter().version(schema.version()).build();
     let group = admin.directory().group_of(name);
     if !matches!(group, Some(PARTITIONS | GroupId::EVENTUAL)) {
         let table: &TableVersion = &*admin.directory().replica(name)?;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::database_mark;
+use super::settings::SettingsChange;
 use crate::admin::Admin;
 use crate::boxed::Boxed;
 use crate::directory::{check_whole, database_number};
 use crate::error::TableError;
-use crate::protection;
 use crate::router::remote::{Alteration, Reply, Request};
 use crate::schema::{IndexSpec, Reshape, Schema};
+use crate::{history, protection};
 
 impl Admin {
     pub(crate) fn is_altered_elsewhere(&self, name: &str) -> bool {
@@ -84,11 +85,13 @@ impl Admin {
                 };
                 self.change_settings(name, &Arc::default(), &change).await?;
             }
-            Alteration::Protection(is_on) if database_number(name).is_some() => {
-                Box::pin(database_mark::set(self, name, *is_on)).await?;
-            }
             Alteration::Protection(is_on) => {
-                self.change_setting(name, |schema| schema.protected(*is_on)).await?
+                self.change_shared_setting(name, &|schema| schema.alter().protected(*is_on).build()).await?;
+            }
+            Alteration::History(limits) => {
+                let now_ms = self.local.store().now_ms();
+                self.change_shared_setting(name, &|schema| history::with_limits(schema, *limits, now_ms))
+                    .await?;
             }
             Alteration::Configuration { old, new } => {
                 let change = |schema: &Schema| {
@@ -109,6 +112,16 @@ impl Admin {
             }
         }
         Ok(Reply::Flag(true))
+    }
+
+    /// Changes a setting that both tables and databases have.
+    fn change_shared_setting<'f>(&'f self, name: &'f str, change: SettingsChange<'f>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            match database_number(name) {
+                Some(_) => database_mark::set(self, name, change).await,
+                None => self.change_settings(name, &Arc::default(), change).await,
+            }
+        })
     }
 }
 

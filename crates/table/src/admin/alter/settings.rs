@@ -6,18 +6,19 @@
 use std::sync::Arc;
 
 use mnemon_control::FormatLevel;
+use mnemon_store::history::HistoryLimits;
 use mnemon_store::{SchemaChange, SchemaJob, StoreError};
 
 use crate::admin::Admin;
 use crate::boxed::Boxed;
-use crate::directory::{Located, Placeholder, StoredDefinition, database_number};
+use crate::directory::{Located, Placeholder, StoredDefinition, check_whole, database_number};
 use crate::error::TableError;
-use crate::protection;
 use crate::router::remote::Alteration;
 use crate::schema::{AccessMode, Schema, SchemaBuilder, Storage};
 use crate::table_version::TableVersion;
+use crate::{history, protection};
 
-type SettingsChange<'c> = &'c (dyn Fn(&Schema) -> Result<Schema, TableError> + Sync);
+pub(super) type SettingsChange<'c> = &'c (dyn Fn(&Schema) -> Result<Schema, TableError> + Sync);
 
 /// A setting that restricts the use of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +134,22 @@ impl Admin {
                 self.router.require_level(FormatLevel::SAFE_DEFAULTS).await?;
             }
             alter(self, name, alteration).await
+        })
+    }
+
+    /// Makes a table or database keep its changes within limits, or deletes them. Later commits are recorded.
+    ///
+    /// # Errors
+    /// `NoTable`; `Protected` if a protected table would keep less; `Unsupported` for an eventual table; `BadSchema`
+    /// for a limit that is out of range; `NeedsUpgrade`.
+    pub fn set_history<'f>(&'f self, name: &'f str, limits: Option<HistoryLimits>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            check_whole(name)?;
+            history::check_setting(&*self.directory.get(name)?, limits)?;
+            self.router.require_level(FormatLevel::SAFE_DEFAULTS).await?;
+            alter(self, name, Alteration::History(limits)).await?;
+            let started = history::apply_setting(&*self.directory.get(name)?).await;
+            started.map_err(|cause| cause.after_partial("the setting was stored"))
         })
     }
 

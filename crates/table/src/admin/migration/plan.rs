@@ -184,6 +184,7 @@ impl Admin {
                     .schema(&name, Placement::Count(layout.copies))
                     .partitioned(layout.count)
                     .protected(schema.is_protected())
+                    .history(schema.history())
                     .build()?;
             }
             return Ok((schema, version));

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::{Check, Commit, Group, GuardedChange, NewTable, StoreError};
+use mnemon_store::{Check, Commit, Group, GuardedChange, NewTable, StoreError, encoding};
 use tokio::sync::Mutex;
 
 use super::fencing::MoveFence;
@@ -157,6 +157,10 @@ impl Admin {
         let mut staged = staged.lock().await;
         match step {
             StagingStep::Write(commit) => staged.write(replica, Commit::decode(commit)?).await?,
+            StagingStep::History(step) => {
+                let step = encoding::decode(step).map_err(StoreError::Encoding)?;
+                staged.group.change_history(staged.rows.id, step).await?;
+            }
             StagingStep::Fence => staged.fence = Some(MoveFence::in_own_group(self, replica).await?),
             StagingStep::Switch => {
                 self.router.sessions.close(session);

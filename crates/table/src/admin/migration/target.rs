@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use mnemon_store::history::HistoryStep;
 use mnemon_store::{Commit, GroupId, Op, Row, TableOp};
 
 use super::fencing::MoveFence;
@@ -13,6 +14,7 @@ use crate::admin::backup::bulk_load::row_ops::{Batch, add_to_bag, delete, put};
 use crate::admin::backup::bulk_load::{BulkLoad, large_row};
 use crate::admin::lifecycle::partitions::NewPartitions;
 use crate::error::TableError;
+use crate::history;
 use crate::router::partitioned::split_commit;
 use crate::router::remote::{Request, StagingStep};
 use crate::router::row_stream::RowChange;
@@ -129,6 +131,33 @@ impl Target<'_> {
                 let send = |(index, commit): (usize, _)| source.ask_at(destinations[index].clone(), commit);
                 // After a `Duplicate`, the rows are written again, so no part may still be running.
                 TableError::first_of(join_all(Vec::from_iter(parts.into_iter().map(send))).await)
+            }
+        }
+    }
+
+    /// The number of partitions, or 1.
+    pub(super) fn parts(&self) -> usize {
+        if let Self::Partitions(partitions) = self { partitions.destinations.len() } else { 1 }
+    }
+
+    /// The partition that receives an encoded key.
+    pub(super) fn part_of(&self, key: &[u8]) -> usize {
+        if let Self::Partitions(partitions) = self { partitions.of.of_row(key) } else { 0 }
+    }
+
+    /// Applies a step to the history of one partition.
+    pub(super) async fn change_history(
+        &self,
+        source: &Table,
+        part: usize,
+        step: HistoryStep,
+    ) -> Result<(), TableError> {
+        let encoded = || history::encode(&step);
+        match self {
+            Self::Table(load) => Ok(load.table().replica().change_history(load.table().id(), step).await?),
+            Self::Staged(staging) => staging.run(StagingStep::History(encoded()?)).await,
+            Self::Partitions(NewPartitions { destinations, .. }) => {
+                source.ask_at(destinations[part].clone(), Request::HistoryStep(encoded()?)).await.map(drop)
             }
         }
     }

@@ -72,6 +72,10 @@ impl Maintenance {
         let mut bytes = self.memory_limit.other_bytes.load(Ordering::Relaxed);
         self.directory.load().replicas().for_each(|table| {
             bytes += row_bytes(table) as u64 + table.replica().tombstone_bytes(table.id());
+            // An evicted row moves to the history, so a database reserves all that its history may take.
+            let history = table.copy().history_usage();
+            bytes +=
+                history.map_or(0, |(limits, _, used)| if table.is_database() { limits.bytes } else { used });
         });
         bytes
     }

@@ -193,7 +193,10 @@ impl Call for TableCall {
 
     fn outlasts_schema_change(&self) -> bool {
         // A staging session can meet the fence of the previous job, which is lifted after that job has ended.
-        matches!(*self.request, Request::Read(_) | Request::RecordsAfter(..) | Request::OpenStaging(_))
+        matches!(
+            *self.request,
+            Request::Read(_) | Request::RecordsAfter(..) | Request::History(_) | Request::OpenStaging(_)
+        )
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {

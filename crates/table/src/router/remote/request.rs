@@ -1,5 +1,6 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
+use mnemon_store::history::HistoryLimits;
 use mnemon_store::{Awaited, Fence, StoreError, When};
 use mnemon_term::{Collation, Record, Term};
 use serde::{Deserialize, Serialize};
@@ -111,6 +112,10 @@ pub(crate) enum Request {
     SubscribeKeys,
     /// Needs format level 19.
     BagRecords,
+    /// An encoded question about the history: see `history/questions.rs`. Needs format level 19.
+    History(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// An encoded [`HistoryStep`](mnemon_store::history::HistoryStep) of a migration. Needs format level 19.
+    HistoryStep(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// A read of records or keys.
@@ -178,6 +183,8 @@ pub(crate) enum Alteration {
         old: Box<Configuration>,
         new: Box<Configuration>,
     },
+    /// Needs format level 19.
+    History(Option<HistoryLimits>),
 }
 
 impl Request {
@@ -210,6 +217,8 @@ impl Request {
             | Self::JoinQueue(_)
             | Self::KeepAlive { .. }
             | Self::ApplySettings
+            | Self::History(_)
+            | Self::HistoryStep(_)
             | Self::Close { .. } => true,
         }
     }
@@ -232,6 +241,7 @@ impl Request {
                 | Self::ReadIn(..)
                 | Self::RecordsAfter(..)
                 | Self::OpenSearch(_)
+                | Self::History(_)
                 | Self::Write(_)
                 | Self::Commit(_)
                 | Self::TimeToLive(_)
@@ -255,6 +265,7 @@ impl Request {
                 | Self::ApplySettings
                 | Self::OpenStaging(_)
                 | Self::SettleStaging
+                | Self::HistoryStep(_)
                 | Self::Stage { .. }
                 | Self::TimeToLive(_)
                 | Self::Expire { .. }
@@ -319,6 +330,8 @@ pub(crate) enum Reply {
         #[serde(with = "serde_bytes")]
         reads: Vec<u8>,
     },
+    /// The encoded answer to a [`Request::History`].
+    History(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// The wire form of [`TableInfo`].
@@ -358,7 +371,7 @@ impl Reply {
             Self::Session { reply, .. } | Self::Advanced(reply) | Self::Searched { reply, .. } => {
                 reply.has_records()
             }
-            other => matches!(other, Self::Records(_) | Self::Events(_)),
+            other => matches!(other, Self::Records(_) | Self::Events(_) | Self::History(_)),
         }
     }
 
@@ -454,6 +467,8 @@ pub(crate) enum StagingStep {
     Switch,
     /// Returns a [`Commit`] whose check does the same in a joint switch. Needs format level 19.
     Describe,
+    /// Applies an encoded [`HistoryStep`](mnemon_store::history::HistoryStep) to the staged rows. Needs format level 19.
+    History(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 #[cfg(test)]

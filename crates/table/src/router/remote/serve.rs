@@ -16,8 +16,8 @@ use crate::operations::READ_DEADLINE_MS;
 use crate::router::row_stream::Sender;
 use crate::schema::partition_of;
 use crate::search_limit::limit_searches;
-use crate::selection;
 use crate::table::Table;
+use crate::{history, selection};
 
 impl Catalog {
     /// Runs an operation that another node has forwarded, and returns the encoded reply. Returns `None`, without
@@ -178,6 +178,8 @@ impl LocalTable {
                 Box::pin(self.catalog()?.admin().stage(self, *session, step)).await
             }
             Request::SettleStaging => Box::pin(self.catalog()?.admin().settle_staging(self)).await,
+            Request::History(question) => Box::pin(history::answer(self, question)).await,
+            Request::HistoryStep(step) => Box::pin(history::apply_step(self, step)).await,
             Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, TryFutureExt as _, join_all, select_ok};
 use mnemon_store::receipts::RequestId;
-use mnemon_store::two_phase::{Step, TransactionId};
-use mnemon_store::{Group, GroupId, StoreError};
+use mnemon_store::two_phase::{Step, StepResult, TransactionId};
+use mnemon_store::{Group, GroupId, Stamp, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -57,6 +57,25 @@ pub(super) enum Reply {
     Date(Date),
     Keys(Vec<Found>),
     Explicit(LockReply),
+    /// A step's "yes" with a stamp. Needs format level 19.
+    Stamp(Stamp),
+}
+
+impl Reply {
+    fn of_step(result: StepResult) -> Self {
+        match result {
+            Some(stamp) if stamp != Stamp::NONE => Self::Stamp(stamp),
+            _ => Self::Flag(result.is_some()),
+        }
+    }
+
+    fn step_result(self) -> Result<StepResult, TableError> {
+        match self {
+            Self::Flag(flag) => Ok(flag.then_some(Stamp::NONE)),
+            Self::Stamp(stamp) => Ok(Some(stamp)),
+            _ => Err(undecodable()),
+        }
+    }
 }
 
 /// The error comes with the name of its table.
@@ -91,11 +110,8 @@ impl Catalog {
     }
 
     /// Appends a step to a group's log, and returns its result.
-    pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<bool, TableError> {
-        match self.ask_group(group, Request::Step(step)).await? {
-            Reply::Flag(flag) => Ok(flag),
-            _ => Err(undecodable()),
-        }
+    pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<StepResult, TableError> {
+        self.ask_group(group, Request::Step(step)).await?.step_result()
     }
 
     pub(in crate::transaction) async fn ask_group_about_locks(
@@ -111,10 +127,10 @@ impl Catalog {
 
     /// Like `step`, for a step that is safe to repeat. Without a local replica, it asks all others at once, because a
     /// request to a silent node fails only when the link times out.
-    pub(super) fn step_on_any_replica(&self, group: GroupId, step: Step) -> Boxed<'_, bool> {
+    pub(super) fn step_on_any_replica(&self, group: GroupId, step: Step) -> Boxed<'_, StepResult> {
         let cluster = self.router.cluster().filter(|_| usable_replica(self, group).is_none());
         let nodes = cluster.map(|cluster| cluster.nodes(group)).unwrap_or_default();
-        let mut asked: Vec<Boxed<'_, bool>> = Vec::new();
+        let mut asked: Vec<Boxed<'_, StepResult>> = Vec::new();
         for (name, peer) in self.router.other_members() {
             let Some(peer) = peer.filter(|_| nodes.contains(&name)) else { continue };
             let request = Request::Step(step.clone());
@@ -122,7 +138,7 @@ impl Catalog {
         }
         // This call uses the local replica, or follows a group that is moving.
         asked.push(Box::pin(self.step(group, step)));
-        Box::pin(select_ok(asked).map_ok(|(flag, _)| flag))
+        Box::pin(select_ok(asked).map_ok(|(result, _)| result))
     }
 
     /// Runs a request from the coordinator of a transaction, and returns the encoded reply. Returns `None`, without
@@ -177,13 +193,13 @@ pub(super) fn usable_replica(catalog: &Catalog, group: GroupId) -> Option<Arc<dy
 
 async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> Result<Reply, StoreError> {
     match request {
-        Request::Step(step) => group.transact(step.clone()).await.map(Reply::Flag),
+        Request::Step(step) => group.transact(step.clone()).await.map(Reply::of_step),
         Request::Lock(id, rows) => {
             let claims = rows.iter().zip(&tables).map(|(row, table)| row.claim(table.first_version().id()));
-            let is_locked = group.transact(Step::Lock(*id, claims.collect())).await?;
+            let locked = group.transact(Step::Lock(*id, claims.collect())).await?;
             // A lock does not protect the successor of a table that was replaced during the wait.
             tables.iter().try_for_each(|table| group.store().copy(table.first_version().id()).map(drop))?;
-            Ok(Reply::Flag(is_locked))
+            Ok(Reply::of_step(locked))
         }
         Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
         Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
@@ -231,14 +247,8 @@ struct GroupCall<'c> {
 }
 
 impl<'c> GroupCall<'c> {
-    fn step_on(self, peer: Peer) -> Boxed<'c, bool> {
-        Box::pin(async move {
-            match self.send(peer).await? {
-                Some(Reply::Flag(flag)) => Ok(flag),
-                Some(_) => Err(undecodable()),
-                None => Err(StoreError::Closed.into()),
-            }
-        })
+    fn step_on(self, peer: Peer) -> Boxed<'c, StepResult> {
+        Box::pin(async move { self.send(peer).await?.ok_or(StoreError::Closed)?.step_result() })
     }
 
     async fn send(&self, peer: Peer) -> Result<Option<Reply>, TableError> {

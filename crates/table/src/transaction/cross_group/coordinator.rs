@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::{TryFutureExt as _, join, join_all, try_join_all};
 use mnemon_platform::waits::Wait;
-use mnemon_store::two_phase::{Groups, Step, TransactionId};
-use mnemon_store::{Applied, Check, Commit, GroupId, GroupSlot, Store, StoreError, TableId};
+use mnemon_store::two_phase::{Groups, Step, StepResult, TransactionId};
+use mnemon_store::{Applied, Check, Commit, GroupId, GroupSlot, Stamp, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use tokio::runtime::Handle;
@@ -219,7 +219,7 @@ impl Coordinator {
             return drop(reply.send(Err(catalog.explain(StoreError::CrossGroup(table)))));
         }
         if parts.is_empty() {
-            return drop(reply.send(self.decide(primary, Groups::new()).await));
+            return drop(reply.send(self.decide(primary, Groups::new(), Stamp::NONE).await));
         }
         let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
         // A stopping node waits only for the commits that are running. Later ones would lock their rows until it returns.
@@ -229,9 +229,9 @@ impl Coordinator {
         }
         let mut prepared: Groups = parts.keys().copied().collect();
         let result = match self.prepare(parts, decider).await {
-            Ok(()) => {
+            Ok(floor) => {
                 tracing::trace!(target: "mnemon::prepared", ?id, "prepared a transaction");
-                let decided = self.decide(primary, prepared.clone()).await;
+                let decided = self.decide(primary, prepared.clone(), floor).await;
                 decided.inspect(|_| tracing::trace!(target: "mnemon::decided", ?id, "decided a transaction"))
             }
             // A duplicate is final only if the reads in the primary are still valid too.
@@ -248,8 +248,8 @@ impl Coordinator {
         if matches!(result, Err(TableError::OutcomeUnknown(_))) {
             return drop(reply.send(result));
         }
-        let is_committed = result.is_ok();
-        let resolve = |groups: Groups| catalog.broadcast(groups, Step::Resolve { id, is_committed });
+        let decision = result.as_ref().ok().map(|applied| applied.stamp);
+        let resolve = |groups: Groups| catalog.broadcast(groups, Step::resolve(id, decision));
         let (awaited, others) =
             prepared.into_iter().partition(|group| awaits_all || usable_replica(&catalog, *group).is_some());
         let replying = async {
@@ -260,7 +260,7 @@ impl Coordinator {
         };
         let is_resolved = join(resolve(others), replying).await == (true, true);
         drop(running);
-        if is_resolved && is_committed {
+        if is_resolved && decision.is_some() {
             drop(catalog.step(decider, Step::Forget(id)).await);
         }
     }
@@ -276,23 +276,28 @@ impl Coordinator {
         self.own_primary.or_else(|| parts.keys().copied().max_by_key(rank))
     }
 
+    /// Returns the highest stamp that the groups have reached.
     async fn prepare(
         &mut self,
         parts: BTreeMap<GroupId, ByteBuf>,
         primary: GroupId,
-    ) -> Result<(), TableError> {
+    ) -> Result<Stamp, TableError> {
         debug_assert!(!parts.is_empty(), "a commit in one group needs no preparation");
         parts.keys().for_each(|group| self.involve(*group));
         let prepare =
             |(group, commit)| self.catalog.step(group, Step::Prepare { id: self.id, primary, commit });
-        TableError::first_of(join_all(parts.into_iter().map(prepare)).await)
+        let floors = join_all(parts.into_iter().map(prepare)).await;
+        let highest = floors.iter().flatten().flatten().max().copied().unwrap_or_default();
+        TableError::first_of(floors).map(|()| highest)
     }
 
     async fn decide(
         &self,
         (primary, commit): (GroupId, ByteBuf),
         prepared: Groups,
+        floor: Stamp,
     ) -> Result<Applied, TableError> {
+        let commit = if floor == Stamp::NONE { commit } else { with_stamp_above(floor, &commit)? };
         let replica = usable_replica(&self.catalog, primary);
         let needs_id = replica.is_none() && self.commit_id.is_none();
         let message = if needs_id { self.catalog.track_message(primary) } else { None };
@@ -307,42 +312,52 @@ impl Coordinator {
         };
         debug_assert!(!prepared.contains(&primary), "the primary decides instead of preparing");
         let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });
+        let applied = |stamp| Applied { stamp, ..Applied::default() };
         let decided = if self.own_primary.is_some() {
             let decided = replica.ok_or(StoreError::Closed)?.decide(step).await;
             decided.map_err(|cause| self.catalog.explain_step(cause))
         } else {
             match self.catalog.step(primary, step).await {
                 Err(unknown @ TableError::OutcomeUnknown(_)) => {
-                    match Box::pin(self.has_decided(primary, message, is_recorded)).await {
-                        Some(true) => Ok(Applied::default()),
-                        Some(false) => Err(TableError::Conflict),
-                        None => Err(unknown),
-                    }
+                    let decision = Box::pin(self.find_decision(primary, message, is_recorded)).await;
+                    decision.ok_or(unknown)?.map(applied).ok_or(TableError::Conflict)
                 }
-                decided => decided.map(|_| Applied::default()),
+                decided => decided.map(|stamp| applied(stamp.unwrap_or_default())),
             }
         };
         decided.inspect(|_| _ = self.groups.lock().remove(&primary))
     }
 
-    /// Whether an unconfirmed decision was made, or `None` if that cannot be determined.
-    async fn has_decided(
+    /// The result of an unconfirmed decision, or `None` if it cannot be determined.
+    async fn find_decision(
         &self,
         primary: GroupId,
         message: Option<TrackedMessage>,
         is_recorded: bool,
-    ) -> Option<bool> {
+    ) -> Option<StepResult> {
         // The prepared groups may reach the primary sooner than this node does.
         self.renewal.iter().for_each(JoinHandle::abort);
-        if let Some(message) = message
-            && let Some(was_applied) = self.catalog.was_applied(&message, 0).await
-        {
-            return Some(was_applied);
+        let was_applied = match message {
+            Some(message) => self.catalog.was_applied(&message, 0).await,
+            None => None,
+        };
+        if !is_recorded || was_applied == Some(false) {
+            return was_applied.map(|was_applied| was_applied.then_some(Stamp::NONE));
         }
-        // A missing decision proves nothing: the primary may have finished the transaction and forgotten it.
-        let inquiry = timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id)));
-        (is_recorded && matches!(inquiry.await, Ok(Ok(true)))).then_some(true)
+        // Only the primary knows the stamp. If it has forgotten the transaction, all groups have resolved it.
+        match timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id))).await.ok()?.ok()? {
+            Some(stamp) => Some(Some(stamp)),
+            None => was_applied.map(|_| Some(Stamp::NONE)),
+        }
     }
+}
+
+/// Makes the primary choose a stamp above those of the prepared groups.
+fn with_stamp_above(floor: Stamp, commit: &[u8]) -> Result<ByteBuf, StoreError> {
+    let mut commit = Commit::decode(commit)?;
+    let table = commit.ops.first().map(|op| op.table).or_else(|| commit.checks.first().map(Check::table));
+    commit.checks.extend(table.map(|table| Check::Stamp { table, stamp: floor.next(0) }));
+    Ok(commit.encode()?.into())
 }
 
 impl Drop for Coordinator {
@@ -386,10 +401,10 @@ impl Catalog {
             .collect()
     }
 
-    /// Sends a step to several groups, and returns whether each has replied `true`.
+    /// Sends a step to several groups, and returns whether each has replied "yes".
     async fn broadcast(&self, groups: impl IntoIterator<Item = GroupId>, step: Step) -> bool {
         let replies = join_all(groups.into_iter().map(|group| self.step(group, step.clone()))).await;
-        replies.iter().all(|reply| matches!(reply, Ok(true)))
+        replies.iter().all(|reply| matches!(reply, Ok(Some(_))))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use mnemon_store::GroupId;
-use mnemon_store::two_phase::{Stage, Step, Unfinished};
+use mnemon_store::two_phase::{Stage, Step, StepResult, Unfinished};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
@@ -77,7 +77,7 @@ impl Catalog {
     fn start_overdue(
         self: &Arc<Self>,
         mut before: BTreeMap<(GroupId, Unfinished), Observed>,
-        tasks: &mut JoinSet<Result<bool, TableError>>,
+        tasks: &mut JoinSet<Result<StepResult, TableError>>,
     ) -> BTreeMap<(GroupId, Unfinished), Observed> {
         let mut observed = BTreeMap::new();
         let Some(cluster) = self.router.cluster() else { return observed };
@@ -104,15 +104,15 @@ impl Catalog {
     async fn finish_abandoned(
         self: Arc<Self>,
         (group, work): (GroupId, Unfinished),
-    ) -> Result<bool, TableError> {
+    ) -> Result<StepResult, TableError> {
         let last = match work.stage {
             Stage::Queued => Step::Expire(work.index),
             Stage::Locked(id) => Step::Unlock(id),
             Stage::Prepared(id, primary) => {
-                Step::Resolve { id, is_committed: self.step_unless_lost(primary, Step::Inquire(id)).await? }
+                Step::resolve(id, self.step_unless_lost(primary, Step::Inquire(id)).await?)
             }
-            Stage::Decided(id, prepared) => {
-                let resolve = |group| self.step_unless_lost(group, Step::Resolve { id, is_committed: true });
+            Stage::Decided(id, stamp, prepared) => {
+                let resolve = |group| self.step_unless_lost(group, Step::resolve(id, Some(stamp)));
                 try_join_all(prepared.into_iter().map(resolve)).await?;
                 Step::Forget(id)
             }
@@ -120,8 +120,8 @@ impl Catalog {
         self.step(group, last).await
     }
 
-    /// Like `step`, but returns `false` for a group whose replicas are all permanently gone.
-    async fn step_unless_lost(&self, group: GroupId, step: Step) -> Result<bool, TableError> {
+    /// Like `step`, but returns "no" for a group whose replicas are all permanently gone.
+    async fn step_unless_lost(&self, group: GroupId, step: Step) -> Result<StepResult, TableError> {
         let is_lost = || {
             self.router
                 .cluster()
@@ -135,7 +135,7 @@ impl Catalog {
                     group = group.0,
                     "a transaction used a group that has lost all its replicas, and may be applied only in part"
                 );
-                return Ok(false);
+                return Ok(None);
             }
         }
         self.step_on_any_replica(group, step).await

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mnemon_store::history::HistoryStep;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
     SchemaChange, Store, StoreError, TableId, TableReplica,
@@ -232,6 +233,10 @@ impl Replica for UniquePartition {
             let mut applied = committed.await?;
             Ok((applied.clock, applied.outcomes.pop().expect("each operation has an outcome")))
         }))
+    }
+
+    fn change_history(&self, table: TableId, step: HistoryStep) -> CommitResult<Result<(), StoreError>> {
+        self.group.change_history(table, step)
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {

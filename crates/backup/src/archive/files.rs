@@ -1,0 +1,111 @@
+//! The names of the archive's files, and the places that have them. They are in a subdirectory of the backups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::coverage::Scope;
+use crate::error::BackupError;
+use crate::names;
+use crate::peers::{OtherNode, Request, ask_all};
+use crate::service::{Backups, offload};
+
+/// The name of the subdirectory.
+pub(crate) const DIRECTORY: &str = "archive";
+
+/// The kinds of files that a restore to a moment reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Segment,
+    /// A backup that the archive has taken of some tables.
+    Base,
+    Scheduled,
+}
+
+/// A file on any node or in the object store.
+#[derive(Clone, Debug)]
+pub(super) struct File {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// The node or cluster that has written it.
+    pub(super) series: String,
+    /// When its writing began.
+    pub(super) time_ms: u64,
+    /// Another node that has it.
+    pub(super) holder: Option<String>,
+}
+
+impl Kind {
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Segment => "archive.changes-",
+            Self::Base => "archive.base-",
+            Self::Scheduled => names::SCHEDULED,
+        }
+    }
+
+    pub(super) fn name(self, series: &str, time_ms: u64) -> String {
+        format!("{}{}", self.prefix(), names::default_name(series, time_ms))
+    }
+}
+
+impl File {
+    pub(super) fn named(name: String) -> Option<Self> {
+        let kinds = [Kind::Segment, Kind::Base, Kind::Scheduled];
+        let (kind, rest) =
+            kinds.into_iter().find_map(|kind| Some((kind, name.strip_prefix(kind.prefix())?)))?;
+        let (series, time_ms) = names::series_and_time(rest)?;
+        Some(Self { kind, series: series.to_owned(), time_ms, holder: None, name })
+    }
+}
+
+/// Whether a file belongs in the archive's directory.
+pub(crate) fn is_archived(name: &str) -> bool {
+    File::named(name.to_owned()).is_some_and(|file| file.kind != Kind::Scheduled)
+}
+
+impl Backups {
+    /// The node or cluster in the names of the archive's files.
+    pub(crate) fn archive_series(&self) -> String {
+        names::plain(&self.series(Scope::Cluster))
+    }
+
+    /// The names of this node's segments, bases and scheduled backups.
+    pub(crate) async fn archive_names(self: &Arc<Self>) -> Result<Vec<String>, BackupError> {
+        let own = self.clone();
+        offload(self.runtime(), async move || {
+            let mut names = own.backup_directory()?.names()?;
+            names.extend(own.archive_directory()?.names()?);
+            Ok(names)
+        })
+        .await
+    }
+
+    pub(super) async fn offsite_files(&self) -> Result<Vec<File>, BackupError> {
+        let Some(offsite) = &self.options.offsite else { return Ok(Vec::new()) };
+        let (backups, archived) = tokio::try_join!(offsite.list(), offsite.list_archive())?;
+        Ok(backups.into_iter().chain(archived).filter_map(|file| File::named(file.name)).collect())
+    }
+
+    /// The files on the reachable nodes and in the object store, oldest first.
+    pub(super) async fn all_files(self: &Arc<Self>) -> Result<Vec<File>, BackupError> {
+        let mut files = BTreeMap::from_iter(
+            self.offsite_files().await?.into_iter().map(|file| (file.name.clone(), file)),
+        );
+        let others = ask_all::<Vec<String>>(self.catalog(), &Request::ArchiveNames).await;
+        let others = others.into_iter().map(|(node, names)| (Some(node), names));
+        for (holder, names) in others.chain([(None, self.archive_names().await?)]) {
+            let found = names.into_iter().filter_map(File::named);
+            files.extend(found.map(|file| (file.name.clone(), File { holder: holder.clone(), ..file })));
+        }
+        let mut files = Vec::from_iter(files.into_values());
+        files.sort_by_key(|file| file.time_ms);
+        Ok(files)
+    }
+
+    /// Copies a file to this node unless it is there. Blocks on the disk.
+    pub(super) async fn fetch_file(&self, file: &File) -> Result<(), BackupError> {
+        let holder =
+            OtherNode::all(self.catalog()).into_iter().find(|node| Some(&node.name) == file.holder.as_ref());
+        self.fetch(&file.name, async { holder }).await.map(drop)
+    }
+}
