@@ -1,8 +1,8 @@
 //! A search index that stays current through kills.
 //!
 //! A consumer reads the changes of `articles`, and updates the table `words` in the transaction that moves its position.
-//! Wherever the process is killed, each change therefore takes effect once. Each run checks the index against the
-//! articles, and then keeps writing, so kill it at any moment and start it again:
+//! Wherever the process is killed, each change therefore takes effect once. Each round checks the index against
+//! the articles, and then edits them. Given a data directory, it never ends, so kill it at any moment and start it again:
 //!
 //! ```text
 //! cargo run --example search_index -- /tmp/search-index
@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use mnemon::history::{Consumer, Cursor, History};
-use mnemon::{Error, Kind, Node, Record, Table, Transaction};
+use mnemon::{Error, Kind, Node, NodeBuilder, Record, Table, Transaction};
 use serde::{Deserialize, Serialize};
 
 const TOPICS: [&str; 5] = ["raft", "logs", "clocks", "caches", "queues"];
@@ -67,13 +67,13 @@ async fn index(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let directory = std::env::args().nth(1).ok_or("usage: search_index DIRECTORY")?;
-    let node = Node::builder().data(directory).start().await?;
+    let directory = std::env::args().nth(1);
+    let node = directory.iter().fold(Node::builder(), NodeBuilder::data).start().await?;
     let articles: Table<Article> = node.open_or_create("articles").await?;
     let words: Table<Word> = node.open_or_create("words").kind(Kind::Bag).await?;
     node.set_history("articles", History::default()).await?;
     let consumer = articles.consumer("search", Cursor::snapshot()).await?.batch_size(100);
-    for round in 0.. {
+    for round in 0..if directory.is_some() { usize::MAX } else { 3 } {
         let title = format!("round {round} of {}", std::process::id());
         articles.write(&Article { id: 0, title: title.clone() }).await?;
         while !index(&node, &consumer, &words, &title).await? {}

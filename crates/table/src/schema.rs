@@ -166,7 +166,7 @@ impl Schema {
     }
 
     pub(crate) fn history(&self) -> Option<HistorySetting> {
-        self.0.history
+        self.0.history_setting
     }
 
     /// When commits are synced, if the table is kept on disk.

@@ -1,5 +1,7 @@
 //! History through crashes, and undoing a deployment from the history or the archive.
 
+use std::path::Path;
+
 use serde_json::Value;
 
 use crate::backup::{done, refused, start};
@@ -15,6 +17,14 @@ fn feed(node: &Running, table: &str, after: &str) -> (Vec<Value>, String) {
         lines.last().and_then(|line| line["cursor"].as_str()).expect("a cursor ends the output").to_owned();
     lines.retain(|line| line.get("stamp").is_some());
     (lines, cursor)
+}
+
+/// The number of complete files of one kind in the archive's directory.
+pub(crate) fn archived(directory: &Path, kind: &str) -> usize {
+    let names = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|file| file.file_name());
+    names
+        .filter(|name| name.to_str().is_some_and(|name| name.contains(kind) && name.ends_with("backup")))
+        .count()
 }
 
 #[test]
@@ -90,14 +100,7 @@ fn the_archive_restores_a_dropped_table_on_a_node_without_data() {
     for command in ["T.CREATE t", "T.WRITE t [1,1]"] {
         client.ask(command, "+OK\r\n");
     }
-    let archived = |kind: &str| {
-        let files = std::fs::read_dir(directory.join("backups/archive")).into_iter().flatten().flatten();
-        files
-            .filter(|file| {
-                file.file_name().to_str().is_some_and(|name| name.contains(kind) && name.ends_with("backup"))
-            })
-            .count()
-    };
+    let archived = |kind| archived(&directory.join("backups/archive"), kind);
     wait_until(|| archived("base") > 0);
     for command in ["T.WRITE t [2,2]", "T.WRITE t [2,3]"] {
         client.ask(command, "+OK\r\n");

@@ -11,19 +11,22 @@ use crate::process::{Running, binary, finished, wait_until};
 struct Site {
     directory: PathBuf,
     nodes: [Option<Running>; 3],
+    /// The value of `$AT`.
+    moment: String,
 }
 
 impl Site {
-    fn new() -> Self {
-        let directory = place("runbook");
+    /// `more` has further lines for each configuration file.
+    fn new(name: &str, more: &str) -> Self {
+        let directory = place(name);
         std::fs::create_dir_all(&directory).expect("the directory can be created");
         for name in ["n1", "n2", "n3"] {
             let ports = ["resp", "http", "cluster"].map(|port| format!("{port} = '127.0.0.1:0'\n")).concat();
-            let settings = format!("name = '{name}'\ndata = '{name}'\n{ports}");
+            let settings = format!("name = '{name}'\ndata = '{name}'\n{ports}{more}");
             std::fs::write(directory.join(format!("{name}.toml")), settings)
                 .expect("the file can be written");
         }
-        Self { directory, nodes: [None, None, None] }
+        Self { directory, nodes: [None, None, None], moment: String::new() }
     }
 
     fn node(&self, index: usize) -> &Running {
@@ -52,7 +55,7 @@ impl Site {
                 .current_dir(&self.directory)
                 .stdin(Stdio::null())
                 .env_clear();
-            shell.env("PATH", Path::new(binary().get_program()).with_file_name(""));
+            shell.env("PATH", Path::new(binary().get_program()).with_file_name("")).env("AT", &self.moment);
             if let Some(first) = &self.nodes[0] {
                 shell.env("N1", cluster_address(first)).env("MNEMON_CONNECT_HTTP", first.http());
             }
@@ -88,8 +91,8 @@ fn sections() -> Vec<Vec<String>> {
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
 fn the_runbook_recovers_from_each_disaster() {
-    let [preparation, one_disk, majority, everything, dropped] = sections().try_into().unwrap();
-    let mut site = Site::new();
+    let [preparation, one_disk, majority, everything, dropped, _] = sections().try_into().unwrap();
+    let mut site = Site::new("runbook", "");
     site.run(&everything[..everything.len() - 1]);
     let mut client = site.node(2).connect();
     for (table, copies) in [("orders", "all"), ("notes", "local")] {
@@ -116,4 +119,34 @@ fn the_runbook_recovers_from_each_disaster() {
     site.node(1).connect().ask("T.DROP orders", "+OK\r\n");
     site.run(&dropped);
     site.expect_rows("orders", 1);
+}
+
+#[test]
+#[ignore = "waits for several rounds of the archive"]
+fn the_runbook_undoes_a_deployment_after_all_data_directories_are_lost() {
+    let [.., everything, _, deployment]: [_; 6] = sections().try_into().unwrap();
+    let (mut site, new_cluster) = (
+        Site::new("runbook-archive", "archive = true\nbackup_dir = 'backups'\n"),
+        &everything[..everything.len() - 1],
+    );
+    site.run(new_cluster);
+    let mut client = site.node(2).connect();
+    client.ask("T.CREATE orders ATTRS id,total PARTITIONS 4 COPIES 3", "+OK\r\n");
+    client.ask("T.WRITE orders [16,10]", "+OK\r\n");
+    let archive = site.directory.join("backups/archive");
+    wait_until(|| crate::history::archived(&archive, "base") > 0);
+    client.ask("T.WRITE orders [17,30]", "+OK\r\n");
+    let versions = done(site.node(0), &["ctl", "versions", "orders", "17"]);
+    site.moment = versions.lines().last().and_then(|line| line.split(' ').next()).unwrap().to_owned();
+    client.ask("T.WRITE orders [17,0]", "+OK\r\n");
+    client.ask("T.WRITE orders [18,0]", "+OK\r\n");
+    site.run(&deployment[..1]);
+    let segments = crate::history::archived(&archive, "changes");
+    wait_until(|| crate::history::archived(&archive, "changes") > segments + 1);
+
+    site.destroy(&[0, 1, 2]);
+    site.run(new_cluster);
+    site.run(&deployment[1..]);
+    site.expect_rows("orders", 2);
+    site.node(1).connect().ask("T.DELETEOBJECT orders [16,10] [17,30]", ":2\r\n");
 }

@@ -206,8 +206,7 @@ async fn a_watch_reports_the_records_that_enter_change_and_leave() {
 #[tokio::test]
 async fn trimming_loses_a_slow_reader_but_never_an_idle_one() {
     let node = Node::builder().start().await.unwrap();
-    let table: Table<Stock> =
-        node.open_or_create("t").copies(Placement::Local).ram().await.unwrap();
+    let table: Table<Stock> = node.open_or_create("t").copies(Placement::Local).ram().await.unwrap();
     node.set_history("t", History::default().max_bytes(2_000)).await.unwrap();
     let (mut slow, mut current) =
         (table.feed(Cursor::now()).await.unwrap(), table.feed(Cursor::now()).await.unwrap());

@@ -100,7 +100,7 @@ impl<'m> Migration<'m, '_> {
         // Fail before the rows are copied, if possible.
         self.await_quorum(copying.target.groups(self.admin)).await?;
         if copying.mapping.is_none() && copying.rekeying.is_none() {
-            let history = HistoryCopy::begin(self.source, &copying.target).await;
+            let history = HistoryCopy::begin((self.source, self.before), &copying.target).await;
             copying.history = history.map_err(TableError::before_switch)?;
         }
         let mut restarts = 0;

@@ -30,7 +30,10 @@ impl HistoryAlarms {
 async fn current(catalog: &Catalog) -> Result<Vec<Alarm>, TableError> {
     let mut alarms = Vec::from_iter(Consumer::list(catalog, None).await?.iter().filter_map(of_consumer));
     for table in super::tables(catalog) {
-        alarms.extend(of_table(&table).await?);
+        match of_table(&table).await {
+            Err(TableError::NoTable(_) | TableError::NoHistory(_)) => {}
+            alarm => alarms.extend(alarm?),
+        }
     }
     Ok(alarms)
 }

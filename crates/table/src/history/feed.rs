@@ -36,6 +36,8 @@ pub struct Batch {
     pub cursor: Cursor,
     /// The schema of the records.
     pub schema: Arc<Schema>,
+    /// If the batch is empty, the table has no change between the cursor and this stamp.
+    quiet_until: Stamp,
 }
 
 impl Batch {
@@ -91,12 +93,13 @@ pub async fn read_waiting(
         if until.is_some_and(|until| until <= Instant::now()) {
             break;
         }
+        let after = after.stamp.max(batch.quiet_until);
         let waiting = async {
-            if seen > after.stamp {
+            if seen > after {
                 // A fence or a prepared transaction holds the change back.
                 sleep(FENCE_POLL).await;
             }
-            await_change(table, after.stamp).await
+            await_change(table, after).await
         };
         seen = match until {
             None => waiting.await,
@@ -135,6 +138,7 @@ async fn read_closing(
             from: from.clone(),
             cursor: from.clone(),
             schema,
+            quiet_until: Stamp::NONE,
         };
         let batch = Box::pin(fill(empty, table, place.clone(), wanted.max(1), close_to)).await?;
         if table.current().schema().has_fields_of(&batch.schema) {
@@ -158,7 +162,7 @@ async fn fill(
                 merged = merge(table, (epoch, &after), wanted, merged.period.newest).await?;
             }
             if merged.changes.is_empty() {
-                return Ok(batch);
+                return Ok(Batch { quiet_until: merged.period.closed, ..batch });
             }
             let cursor = Cursor::at(&Place::Changes(epoch, merged.until))?;
             return Ok(Batch { changes: merged.changes, cursor, ..batch });

@@ -44,8 +44,8 @@ pub fn has_setting(table: &TableVersion) -> bool {
 }
 
 /// The number of a table's setting and the limits of each of so many partitions, if it keeps history.
-pub(crate) fn share_of_setting(table: &TableVersion, partitions: usize) -> Option<(u64, HistoryLimits)> {
-    let HistorySetting { number, limits } = setting_of(table, Schema::history)?;
+pub(crate) fn share_of_setting(schema: &Schema, partitions: usize) -> Option<(u64, HistoryLimits)> {
+    let HistorySetting { number, limits } = schema.history()?;
     Some((number, share(limits?, partitions)))
 }
 

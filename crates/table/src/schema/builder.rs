@@ -54,7 +54,7 @@ impl SchemaBuilder {
             is_protected: false,
             is_declared_local: false,
             definition_history: None,
-            history: None,
+            history_setting: None,
             lacks_placement: false,
             record_type: RecordTypeCell::default(),
         };
@@ -133,7 +133,7 @@ impl SchemaBuilder {
 
     /// Programs use `Node::set_history`, which checks the cluster's format level.
     pub(crate) fn history(mut self, setting: Option<HistorySetting>) -> Self {
-        self.definition.history = setting;
+        self.definition.history_setting = setting;
         self
     }
 

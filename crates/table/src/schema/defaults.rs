@@ -78,7 +78,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history,
-            history: old.history(),
+            history_setting: old.history(),
             ..self.0.clone()
         });
         old.with_attributes_of(&wanted).with_settings(wanted.settings(), old.version() + 1)

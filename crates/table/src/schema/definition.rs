@@ -74,7 +74,7 @@ pub(crate) struct Definition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) definition_history: Option<Box<DefinitionHistory>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) history: Option<HistorySetting>,
+    pub(crate) history_setting: Option<HistorySetting>,
     /// Whether the placement stands in for a default that the node did not know yet. No table has such a schema.
     #[serde(skip)]
     pub(crate) lacks_placement: bool,

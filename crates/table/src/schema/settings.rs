@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     lock_epoch: Option<u64>,
     is_protected: bool,
     definition_history: Option<Box<DefinitionHistory>>,
-    history: Option<HistorySetting>,
+    history_setting: Option<HistorySetting>,
 }
 
 impl Schema {
@@ -44,7 +44,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history: self.0.definition_history.clone(),
-            history: self.0.history,
+            history_setting: self.0.history_setting,
         }
     }
 
@@ -69,7 +69,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history,
-            history,
+            history_setting,
         } = settings;
         Self::try_from(Definition {
             indexes,
@@ -83,7 +83,7 @@ impl Schema {
             lock_epoch,
             is_protected,
             definition_history,
-            history,
+            history_setting,
             version,
             ..self.0.clone()
         })

@@ -19,7 +19,7 @@ const ROOT: &str = ".";
 
 /// Each starts a run of optional fields at the end of a struct that was pinned without them. Like a variant, a run appears
 /// only in the samples whose path names one of its fields, or one of a later run.
-const ADDED_FIELDS: Names = &["collations", "comparisons", "definition_history"];
+const ADDED_FIELDS: Names = &["collations", "comparisons", "definition_history", "history_setting"];
 
 /// The variants that samples have used, and paths to the others.
 pub(super) struct Coverage {

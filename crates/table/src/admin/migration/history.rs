@@ -12,6 +12,7 @@ use super::target::Target;
 use crate::error::TableError;
 use crate::history::{self, Period, Question};
 use crate::router::Destination;
+use crate::schema::Schema;
 use crate::table::Table;
 
 /// One partition of the source.
@@ -33,9 +34,12 @@ pub(super) struct HistoryCopy {
 }
 
 impl HistoryCopy {
-    /// Prepares an empty target. Returns `None` if the source keeps no history.
-    pub(super) async fn begin(source: &Table, target: &Target<'_>) -> Result<Option<Self>, TableError> {
-        let Some((setting, limits)) = history::share_of_setting(source, target.parts()) else {
+    /// Prepares an empty target. Returns `None` if the source's current schema asks for no history.
+    pub(super) async fn begin(
+        (source, schema): (&Table, &Schema),
+        target: &Target<'_>,
+    ) -> Result<Option<Self>, TableError> {
+        let Some((setting, limits)) = history::share_of_setting(schema, target.parts()) else {
             return Ok(None);
         };
         let part = async |to: Destination| {
