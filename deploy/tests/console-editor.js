@@ -38,6 +38,22 @@ async function records(page, url) {
   await page.getByText("Another record has this key").waitFor();
   assert.deepEqual(await answer(url, "T.READ", "notes", "0"), ['{"id":0,"note":7}']);
 
+  step("An earlier version of a deleted record can be written again.");
+  await button(page, "Keep history").click();
+  await button(page.getByRole("dialog"), "Keep history").click();
+  await button(page, "Delete history").waitFor();
+  await command(url, "T.DELETE", "notes", "1");
+  await page.getByLabel("Search").fill("1");
+  await button(page, "Search").click();
+  await page.getByText("No records match.").waitFor();
+  await button(page, "Versions").click();
+  await row(page, "delete").scrollIntoViewIfNeeded();
+  await everyLook(page, "versions");
+  await button(row(page, "delete"), "Edit").click();
+  await button(page, "Write").click();
+  await row(page, '"7"').waitFor();
+  assert.deepEqual(await answer(url, "T.READ", "notes", "1"), ['{"id":1,"note":"7"}']);
+
   step("A new record replaces none in an eventual table, and joins the others in a bag.");
   await command(url, "T.CREATE", "likes", "CONSISTENCY", "eventual", "COPIES", "all");
   await command(url, "T.CREATE", "tags", "KIND", "bag");

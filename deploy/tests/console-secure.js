@@ -83,16 +83,22 @@ async function withS3(directory, work) {
 async function offsite(page, flags, bytes, variables) {
   step("A scheduled backup is copied to S3, and a new node restores it from there.");
   const copying = [...flags, "--backup-url", "s3://backups/shop"];
+  let copied;
   await withNode([...copying, "--backup-every", "15"], async (node) => {
     await upload(page, node, bytes);
     await row(page, "moved").waitFor();
     await restore(page, node.url, "moved");
     await open(page, node.url, "backups");
-    await row(page, "s3://").waitFor({ timeout: 120_000 });
+    // The first scheduled backup is empty. The name of each has the time at which it began.
+    const restoredAt = new Date().toISOString().replaceAll(/[-:Z]/g, "").replaceAll(/[T.]/g, "-");
+    const later = await page.waitForFunction((time) => [...document.querySelectorAll("tbody tr")]
+      .filter((of) => of.textContent.includes("s3://")).map((of) => of.textContent.match(/\d{8}-\d{6}-\d{3}/)[0])
+      .find((name) => name > time), restoredAt, { timeout: 120_000 });
+    copied = await later.jsonValue();
   }, variables);
   await withNode(copying, async ({ url }) => {
     await enter(page, url);
-    await restore(page, url, "s3://");
+    await restore(page, url, copied);
   }, variables);
 }
 

@@ -11,7 +11,7 @@ main([Executable]) ->
     application:set_env(mnemon, executable, Executable),
     Tests = [
         {lifecycle, fun lifecycle/0}, {other_nodes, fun other_nodes/0}, {no_program, fun no_program/0},
-        {crash, fun crash/0}, {killed_vm, fun() -> killed_vm(Executable) end}
+        {history, fun history/0}, {crash, fun crash/0}, {killed_vm, fun() -> killed_vm(Executable) end}
     ],
     Run = fun(Name, Test) ->
         [application:set_env(Db, dir, lists:concat([Name, ".", Db])) || Db <- [mnesia, mnemon]],
@@ -36,6 +36,27 @@ lifecycle() ->
         (Db, {Function, Args}) -> {Function, apply(Db, Function, Args)}
     end,
     mnemon_suite:same(lifecycle, [Run(mnesia, Step) || Step <- Steps], [Run(mnemon, Step) || Step <- Steps]).
+
+%% A cursor outlasts a restart, and a second acknowledgement aborts its transaction.
+history() ->
+    ok = mnemon:create_schema([node()]),
+    ok = mnemon:start(),
+    {atomic, ok} = mnemon:create_table(t, [{disc_copies, [node()]}, {record_name, item}]),
+    {error, {no_history, _}} = mnemon:feed(t, now),
+    {atomic, ok} = mnemon:change_table_history(t, #{keep_ms => 60000}),
+    ok = mnemon:dirty_write(t, {item, 1, a}),
+    {ok, #{reset := true, cursor := Cursor, changes := [#{new := [{item, 1, a}]}]} = Batch} = mnemon:feed(t, {consumer, c}),
+    Apply = fun(Value) -> mnemon:transaction(fun() -> mnemon:write(t, {item, 1, Value}, write), mnemon:ack(c, Batch) end) end,
+    {atomic, ok} = Apply(b),
+    {aborted, {consumer_moved, t, <<"c">>}} = Apply(c),
+    stopped = mnemon:stop(),
+    ok = mnemon:start(),
+    ok = mnemon:wait_for_tables([t], 30000),
+    {ok, #{changes := [#{key := 1, old := [{item, 1, a}], new := [{item, 1, b}]} = Change]}} =
+        mnemon:feed(t, Cursor, #{timeout => infinity}),
+    {ok, [Change, #{old := []}]} = mnemon:versions(t, 1),
+    {error, {bad_cursor, _}} = mnemon:reset_consumer(t, c, <<"nonsense">>),
+    ok = mnemon:reset_consumer(t, c, delete).
 
 other_nodes() ->
     Other = 'other@127.0.0.1',

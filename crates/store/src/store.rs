@@ -424,7 +424,7 @@ impl Store {
         context: &mut CommitContext,
         copies: &[&TableReplica],
     ) {
-        if let Some(recording) = context.recording.take() {
+        if let Some(recording) = &mut context.recording {
             self.finish_recording(recording, copies);
         }
         if !context.changes.is_empty() {

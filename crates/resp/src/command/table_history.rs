@@ -171,7 +171,7 @@ pub(super) fn feed(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
             }
             None => from,
         };
-        let Batch { changes, is_reset, ends_snapshot, from, cursor, schema } =
+        let Batch { changes, is_reset, ends_snapshot, from, cursor, schema, .. } =
             history::read_waiting(&table, &from, wanted, Some(until)).await?;
         let facts = [
             ("from", Reply::bulk(from.as_str())),

@@ -112,7 +112,7 @@ impl Store {
 
     /// Makes the changes of a commit visible. The caller still holds the sequencer and the locks of the rows.
     #[cold]
-    pub(crate) fn finish_recording(&self, mut recording: Box<Recording>, copies: &[&TableReplica]) {
+    pub(crate) fn finish_recording(&self, recording: &mut Recording, copies: &[&TableReplica]) {
         copies.iter().for_each(|copy| recording.add_to(copy, self.limits().change_bytes()));
         self.last_stamp.raise(recording.stamp);
         copies.iter().for_each(|copy| copy.history.changed.notify_waiters());

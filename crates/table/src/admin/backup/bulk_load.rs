@@ -46,7 +46,7 @@ pub(in crate::admin) struct BulkLoad<'c> {
 
 enum LoadMode {
     Aside {
-        schema: Schema,
+        schema: Arc<Schema>,
         replaces: Option<Arc<Table>>,
         moves: bool,
     },
@@ -166,7 +166,7 @@ impl Admin {
             Some(old) if moves => Table::after(old, schema.clone(), copy, self.local.replica.clone()),
             _ => Table::new(schema.clone(), copy, self.local.replica.clone(), self.local.shared()),
         };
-        let way = LoadMode::Aside { schema, replaces, moves };
+        let way = LoadMode::Aside { schema: schema.into(), replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
         let bulk_load = BulkLoad::new(self, None, table, way);
