@@ -11,7 +11,7 @@ const { faults } = require("./console-faults.js");
 const { incident, restores } = require("./console-incidents.js");
 const { secure } = require("./console-secure.js");
 const { labTruth, nodeTruth } = require("./console-truth.js");
-const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode } = require("./console-driver.js");
+const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, everyLook, inLab, lab, logIn, newPage, open, picture, problem, redrawn, row, step, withNode } = require("./console-driver.js");
 
 const { CHROMIUM = "/usr/bin/chromium", PARTS } = process.env;
 const PASSWORD = "correct-horse";
@@ -43,6 +43,7 @@ async function everyPage(browser, url) {
       const wide = await page.evaluate(() => document.documentElement.scrollWidth) - options.viewport.width;
       assert.doesNotMatch(await page.locator("main").innerText(), /\[object |undefined|NaN/);
       assert.ok(wide <= 1, `${name} is ${wide} pixels wider than the window on ${where}`);
+      if (options === DESK) await everyLook(page, `page-${name.replace("/", "-")}`);
     }
     assert.deepEqual(troubles, [], "the browser complains");
     assert.ok(bytes > 0 && bytes < 100_000, `${bytes} bytes are loaded`);
