@@ -14,7 +14,7 @@ const WITHIN = 60_000;
 const PICTURE_MAX = 100_000;
 const PAGES = {
   "": /^(Healthy|Degraded|Warning|Critical|Unavailable|Partly|Failing|Data lost)/, "nodes/n2": "/ n2", performance: "Performance", trace: "Trace", "help/node_down": "Node down",
-  alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
+  alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", servers: "Servers", backups: "Backups",
   commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery from a lost quorum",
 };
 const DESK = { viewport: { width: 1100, height: 800 } };

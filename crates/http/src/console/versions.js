@@ -28,7 +28,7 @@ export function historyOf(name, writable) {
   const draw = async () => {
     try {
       const of = pairs(await command(["T.HISTORYINFO", name]));
-      fill(place, `since ${of.since}; ${bytes(of.bytes)} of ${bytes(of.max_bytes)}, at most ${seconds(of.keep_ms / 1000)}`,
+      fill(place, `on: up to ${seconds(of.keep_ms / 1000)} and ${bytes(of.max_bytes)}`,
         writable && button("Delete history", turnOff));
     } catch (failed) {
       const isOff = failed instanceof Refused && failed.word === "NOHISTORY";
