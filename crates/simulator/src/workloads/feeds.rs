@@ -151,8 +151,11 @@ impl Reader {
         let ago_ms = self.random.below(500);
         let read = async move |catalog: Arc<Catalog>, own: Arc<Table>| {
             let (newest, mut all) = (Period::current(&own).await?.newest, BTreeMap::new());
-            let stamp =
-                if ago_ms % 2 == 0 { newest } else { Stamp::end_of(newest.time_ms().saturating_sub(ago_ms)) };
+            let stamp = if ago_ms.is_multiple_of(2) {
+                newest
+            } else {
+                Stamp::end_of(newest.time_ms().saturating_sub(ago_ms))
+            };
             for (index, name) in
                 names.iter().enumerate().filter_map(|(index, name)| Some((index, name.as_ref()?)))
             {
