@@ -45,6 +45,7 @@ const EXPECTED: &str = "
     POST /api/v1/servers/{name}/discard admin
     GET /api/v1/backups viewer
     POST /api/v1/backups operator
+    POST /api/v1/past-backups operator
     POST /api/v1/backups/{name}/verify operator
     POST /api/v1/backups/{name}/restore admin
     POST /api/v1/backups/{name}/restore-as admin

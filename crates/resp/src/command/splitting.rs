@@ -78,8 +78,8 @@ mod tests {
             let (is_table, is_data) = (command.family == Family::Table, matches!(command.run, Run::Data(_)));
             let (has_only_keys, only_reads) = (command.keys == (1, -1, 1), command.has(flag::READONLY));
             let fits = match command.splitting {
-                // Otherwise the command would not work on partitioned tables.
-                Splitting::Never => !(is_table && is_data),
+                // Otherwise the command would not work on partitioned tables. That of the consumers has no partitions.
+                Splitting::Never => !(is_table && is_data) || command.name == "t.ack",
                 Splitting::AnyNode => !is_data,
                 Splitting::SumByKey => is_data && (is_table || has_only_keys),
                 Splitting::ValuesByKey => is_data && has_only_keys && only_reads,

@@ -55,7 +55,7 @@ fn operations_keep_their_tags() {
     );
     assert_tags::<Check<'_>>(
         "0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused 8:Request 9:Pipeline \
-         10:Successor 11:Listing 12:Locks",
+         10:Successor 11:Listing 12:Locks 13:Stamp",
     );
     assert_tags::<ReplySource>("0:Outcomes 1:Stored 2:None");
     assert_tags::<BitAction>("0:Get 1:Set 2:Add");
