@@ -36,7 +36,8 @@ export function fill(place, ...children) {
 }
 
 /** Leaves the advice for Rust programs out of a node's message. */
-export const withoutRust = (message) => message.replaceAll(/ \(in Rust, [^)]*\)/g, "").replaceAll(/`\w+::\w+` \((?:command|flag): ([^)]*)\)/g, "$1");
+export const withoutRust = (message) => message.replaceAll(/ \(in Rust, [^)]*\)/g, "").replaceAll(/`\w+::\w+` \((?:command|flag): ([^)]*)\)/g, "$1")
+  .replaceAll("`Node::place_table`", "T.PLACE");
 
 export class Refused extends Error {
   constructor(status, failure) {
