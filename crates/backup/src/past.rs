@@ -46,7 +46,7 @@ pub struct PastBackup {
     pub left_out: Vec<PastTable>,
 }
 
-/// What is known of a table's past.
+/// A table's restorable periods, and the effects of restoring it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PastTable {

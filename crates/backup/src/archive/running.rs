@@ -36,7 +36,7 @@ const STAND_ASIDE: Duration = Duration::from_secs(60);
 /// Files are kept this much longer than the oldest backup, because the clocks of nodes differ.
 pub(super) const CLOCK_MARGIN_MS: u64 = 60_000;
 
-/// What a node tells the others.
+/// The status that a node reports to the other nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ArchiveStatus {
     is_ready: bool,
@@ -207,7 +207,7 @@ impl Backups {
         }
     }
 
-    /// Copies new files to the object store, after those that an earlier run has left.
+    /// Copies new files to the object store, and also any older files that it lacks.
     async fn upload_files(self: &Arc<Self>, series: &str) {
         let mut has_compared = false;
         while self.options.offsite.is_some() {

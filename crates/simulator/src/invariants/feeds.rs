@@ -9,7 +9,7 @@ use super::Checked;
 /// How many batches and closed stamps a reader remembers.
 const REMEMBERED: usize = 200;
 
-/// What a reader has received since its snapshot began.
+/// The rows and batches that a reader has received since its snapshot began.
 pub(crate) struct Replica {
     pub(crate) cursor: Cursor,
     pub(crate) is_in_snapshot: bool,

@@ -75,7 +75,7 @@ impl History {
 }
 
 impl HistoryView {
-    /// All changes after a position, including those that are not closed.
+    /// All changes after a position, whether or not their stamps are closed.
     pub fn changes_after<'v>(&'v self, after: &'v Position) -> impl Iterator<Item = &'v Change> {
         self.history.changes_after(after)
     }

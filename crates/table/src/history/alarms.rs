@@ -19,7 +19,7 @@ const SHORT_DIVISOR: u64 = 10;
 pub struct HistoryAlarms(Vec<RaisedAlarm>);
 
 impl HistoryAlarms {
-    /// Replaces the alarms with those that hold now. They stay as they are while a table is unavailable.
+    /// Recomputes the alarms. They are unchanged while a table is unavailable.
     pub async fn update(&mut self, catalog: &Catalog) {
         if let Ok(alarms) = current(catalog).await {
             self.0 = alarms.into_iter().map(|alarm| catalog.diagnostics.alarms.raise(alarm)).collect();

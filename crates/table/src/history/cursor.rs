@@ -19,7 +19,7 @@ const NOW: &str = "now";
 #[serde(transparent)]
 pub struct Cursor(String);
 
-/// What a cursor means. Clients store the encoding, so only append variants.
+/// A decoded cursor. Clients store the encoding, so only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Place {
     Snapshot,

@@ -106,7 +106,7 @@ impl<'t> PastRows<'t> {
         Ok(Self { table, next: Some(RowsPlace::first(period.epoch, stamp)) })
     }
 
-    /// The next rows, including those that had expired but were not deleted yet.
+    /// The next rows, including expired rows that were not deleted yet.
     ///
     /// # Errors
     /// `HistoryLost` if the stamp has been trimmed; `SnapshotExpired` if the table has moved; `NoQuorum`.

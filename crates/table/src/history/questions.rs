@@ -1,4 +1,4 @@
-//! What a reader asks one partition about its history, and how a replica answers.
+//! A reader's requests about one partition's history, and a replica's replies.
 
 use std::time::Duration;
 

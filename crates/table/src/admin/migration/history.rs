@@ -77,7 +77,7 @@ impl HistoryCopy {
         }
         let last = self.parts.iter().map(|part| part.status.last).max().unwrap_or_default();
         let activate = |part| {
-            // A table's epoch is the sum of those of its partitions.
+            // A table's epoch is the sum of its partitions' epochs.
             let epoch = if part == 0 { self.epoch } else { 0 };
             let step = HistoryStep::Activate { setting: self.setting, epoch, start: period.start, last };
             target.change_history(source, part, step)
