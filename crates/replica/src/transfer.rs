@@ -127,15 +127,20 @@ impl PartSender<'_> {
         self.links.send_part(self.to, encode(part).map_err(TransferError::Encoding)?)
     }
 
-    /// Sends small rows in batches, and large ones in pieces.
+    /// Sends small rows in batches, and large ones in pieces. It keeps their order, on which a history's file depends.
     fn send_rows(&self, (table, clock): (u64, u64), rows: &[Entry<'_>]) -> Result<(), TransferError> {
-        let send_batch = |rows| self.send(&Part::Rows { transfer: self.transfer, table, clock, rows });
+        let send_batch = |rows: Vec<&Bytes>| match rows.is_empty() {
+            true => Ok(()),
+            false => self.send(&Part::Rows { transfer: self.transfer, table, clock, rows }),
+        };
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for row in rows {
             // If a row is stored in pieces, the cluster has reached their format level.
             let is_small =
                 |image: &&[u8]| self.limits.allowed_piece_bytes().is_none_or(|most| image.len() <= most);
             let Some(image) = row.whole().filter(is_small) else {
+                send_batch(std::mem::take(&mut batch))?;
+                bytes = 0;
                 self.send_pieces((table, clock), *row)?;
                 continue;
             };
@@ -149,7 +154,7 @@ impl PartSender<'_> {
                 bytes = 0;
             }
         }
-        if batch.is_empty() { Ok(()) } else { send_batch(batch) }
+        send_batch(batch)
     }
 
     fn send_pieces(&self, (table, clock): (u64, u64), row: Entry<'_>) -> Result<(), TransferError> {

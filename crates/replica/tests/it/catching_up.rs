@@ -1,7 +1,9 @@
 //! A member of a RAM group that catches up by a snapshot.
 
 use mnemon_replica::MemberId;
+use mnemon_store::history::{HistoryStep, Position};
 use mnemon_store::{Fence, GuardedChange, Replica};
+use mnemon_table::history::DEFAULT_LIMITS;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, TermRef};
 
@@ -62,4 +64,32 @@ fn a_snapshot_lifts_a_fence_that_was_lifted_while_the_member_was_cut_off() {
     group.cut_off(MemberId::NONE);
     group.assert_equal();
     assert!(group.snapshots_sent() > 0 && !is_locked());
+}
+
+#[test]
+fn a_snapshot_has_a_history_with_small_and_large_changes() {
+    let group = Group::start(true);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let schema =
+        Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
+    let table = runtime.block_on(group.catalog.admin().create(schema.build().unwrap())).unwrap();
+    let keep = HistoryStep::Keep { setting: 1, limits: DEFAULT_LIMITS, epoch: 1 };
+    let is_applied = || runtime.block_on(group.copies[0].change_history(table.id(), keep.clone())).is_ok();
+    wait_until(is_applied, || "the history does not begin".to_owned());
+    group.assert_equal();
+
+    group.cut_off(MemberId(3));
+    for bytes in [100_000, 10, 100_000, 100_000, 100_000, 10] {
+        let record = Record::new([TermRef::from(1), TermRef::from(&vec![0_u8; bytes][..])]).unwrap();
+        wait_until(|| runtime.block_on(table.write(record.as_ref())).is_ok(), || "no write".to_owned());
+    }
+    group.cut_off(MemberId::NONE);
+    group.assert_equal();
+    let [sent, received] = [0, 2].map(|member| {
+        let store = group.copies[member].store();
+        let history = store.history(&store.copy(table.id()).unwrap()).unwrap().unwrap();
+        (history.status.start, history.changes_after(&Position::default()).count())
+    });
+    assert!(group.snapshots_sent() > 0 && sent.1 >= 6);
+    assert_eq!(received, sent);
 }
