@@ -26,7 +26,7 @@ pub(crate) async fn put(tables: &Tables, node: &Term, kind: &Term) -> Result<Ans
     if !matches!((node, kind), (Term::Atom(_), Term::Atom(_))) {
         return Err(ErrorReply::request("expected {put_application_node, Node, Type} with two atoms"));
     }
-    let table = SystemTable::NODES.open(&tables.catalog).await?;
+    let table = tables.catalog.system_table(SystemTable::NODES).await?;
     if kind.is_nil() {
         table.delete(node).await?;
     } else {

@@ -95,7 +95,7 @@ impl Lock {
             let key = self.key.clone().map(|key| table.schema().spell(0, key));
             return Ok((table.clone(), ExplicitLock::new(&table, key.as_ref(), self.is_write)));
         }
-        let table = Box::pin(SystemTable::LOCKS.open(catalog)).await?;
+        let table = Box::pin(catalog.system_table(SystemTable::LOCKS)).await?;
         Ok((table.clone(), ExplicitLock::new(&table, Some(&self.resource.to_term()), self.is_write)))
     }
 }

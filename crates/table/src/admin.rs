@@ -11,6 +11,7 @@ mod jobs;
 mod lifecycle;
 mod migration;
 mod repair;
+mod system_tables;
 
 pub use allocator::{GroupAllocator, GroupPlace};
 pub use alter::definitions::Definitions;

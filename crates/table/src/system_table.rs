@@ -1,10 +1,9 @@
-//! The tables in which the nodes keep their own state. They are created on first use.
+//! The tables in which the nodes keep their own state. [`Catalog::system_table`] creates them on first use.
 
 use std::sync::Arc;
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::schema::Placement;
 use crate::table::Table;
 
 /// A table with a key and one value. Erlang clients do not see it in the list of tables.
@@ -48,32 +47,5 @@ impl SystemTable {
             Err(TableError::NoTable(_)) => Ok(None),
             found => found.map(Some),
         }
-    }
-
-    /// Opens the table. Creates it if necessary, and replicates it if this node has since formed a cluster.
-    ///
-    /// # Errors
-    /// `NoQuorum`, `DiscFull`.
-    pub async fn open(self, catalog: &Catalog) -> Result<Arc<Table>, TableError> {
-        let is_clustered = catalog.router().member_name().is_some() && self != Self::LOCAL_CONSUMERS;
-        match catalog.get(self.0) {
-            Ok(_) if is_clustered && !catalog.directory().is_replicated(self.0) => {
-                Box::pin(catalog.admin().place_table(self.0, Placement::All)).await?;
-            }
-            Err(TableError::NoTable(_)) => {
-                let schema = catalog.schema(self.0);
-                let schema = match self {
-                    Self::LOCAL_CONSUMERS => schema.placement(Placement::Local),
-                    _ if is_clustered => schema.placement(Placement::All),
-                    _ => schema,
-                };
-                match catalog.admin().create_anywhere(schema.build()?).await {
-                    Ok(_) | Err(TableError::TableExists(_)) => {}
-                    Err(cause) => return Err(cause),
-                }
-            }
-            found => return found,
-        }
-        catalog.get(self.0)
     }
 }

@@ -18,7 +18,6 @@ const ADMIN_USERS: &[&str] = &[
     "table/src/catalog/cluster.rs",
     "table/src/lib.rs",
     "table/src/router/remote/serve.rs",
-    "table/src/system_table.rs",
 ];
 
 /// The code of all crates without tests and comments, by its path below `crates`.

@@ -113,7 +113,11 @@ impl Locking {
                 .collect());
         }
         let is_checked = self.mode != Mode::Dirty && level_18::needs_check(used, &self.held);
-        Ok(if is_checked { vec![Box::pin(SystemTable::LOCKS.open(catalog)).await?] } else { Vec::new() })
+        Ok(if is_checked {
+            vec![Box::pin(catalog.system_table(SystemTable::LOCKS)).await?]
+        } else {
+            Vec::new()
+        })
     }
 
     /// Makes the commit of these steps depend on the locks. `used` are their tables.

@@ -76,7 +76,7 @@ impl Consumer {
                 "the name of a consumer must have 1 to {MAX_NAME_BYTES} bytes"
             )));
         }
-        Ok(Self::in_table(Box::pin(keeping.table().open(catalog)).await?, table, name))
+        Ok(Self::in_table(Box::pin(catalog.system_table(keeping.table())).await?, table, name))
     }
 
     /// Like `named`, given the table that has the positions.

@@ -22,7 +22,7 @@ pub(super) struct LockTable(pub(super) Arc<Table>);
 
 impl LockTable {
     pub(super) async fn open(catalog: &Catalog) -> Result<Self, TableError> {
-        SystemTable::LOCKS.open(catalog).await.map(Self)
+        catalog.system_table(SystemTable::LOCKS).await.map(Self)
     }
 
     /// Reads a queue, in the transaction if there is one.
