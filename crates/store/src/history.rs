@@ -7,28 +7,26 @@
 
 mod change;
 mod files;
+mod log;
 mod recording;
 mod steps;
 mod view;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use imbl::OrdMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::stamp::Stamp;
+use log::ChangeLog;
 
 pub use change::{Change, Position};
 pub(crate) use files::{Headers, Histories, SavedHistory};
+pub use log::KeptChange;
 pub(crate) use recording::Recording;
 pub use steps::HistoryStep;
 pub use view::{HistoryStatus, HistoryView, PageLimits, RowsPage};
-
-/// The memory that a commit takes besides its changes.
-const COMMIT_BYTES: u64 = 64;
 
 /// How much history a replica keeps. The limit that is reached first applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,9 +59,7 @@ struct Header {
 #[derive(Clone)]
 struct History {
     header: Header,
-    /// The changes of each stamp, sorted by key.
-    commits: OrdMap<Stamp, Arc<[Change]>>,
-    bytes: u64,
+    changes: ChangeLog,
     /// Whether the limit on bytes has caused the last trimming.
     is_full: bool,
     /// A restart finds the changes up to this stamp without replaying their commits.
@@ -80,41 +76,24 @@ pub(crate) struct HistoryCell {
     changed: Notify,
 }
 
-fn bytes_of(commit: &[Change]) -> u64 {
-    COMMIT_BYTES + commit.iter().map(|change| change.memory() as u64).sum::<u64>()
-}
-
 impl History {
     fn new(header: Header) -> Self {
-        Self { header, commits: OrdMap::new(), bytes: 0, is_full: false, saved: header.newest }
+        Self { header, changes: ChangeLog::default(), is_full: false, saved: header.newest }
     }
 
-    /// Adds the changes of one stamp, which are sorted by key. It replaces any that have the same keys.
-    fn add(&mut self, mut changes: Arc<[Change]>) {
-        let Some(stamp) = changes.first().map(|first| first.stamp) else { return };
-        self.header.newest = self.header.newest.max(stamp);
-        if stamp <= self.header.start {
-            return;
-        }
-        if let Some(known) = self.commits.insert(stamp, changes.clone()) {
-            let mut all = [&changes[..], &known[..]].concat();
-            all.sort_by(|one, other| one.key().cmp(other.key()));
-            all.dedup_by(|one, other| one.key() == other.key());
-            changes = all.into();
-            self.bytes -= bytes_of(&known);
-            self.commits.insert(stamp, changes.clone());
-        }
-        self.bytes += bytes_of(&changes);
-        self.trim_bytes();
-    }
-
-    /// Adds changes that are sorted by stamp and key.
+    /// Adds the changes above its start, in place of any with the same stamp and key. That is fastest if they are in order.
     fn add_all(&mut self, changes: &[Change]) {
-        changes.chunk_by(|one, other| one.stamp == other.stamp).for_each(|commit| self.add(commit.into()));
+        for change in changes {
+            self.header.newest = self.header.newest.max(change.stamp);
+            if change.stamp > self.header.start {
+                self.changes.insert(change);
+                self.trim_bytes();
+            }
+        }
     }
 
     fn trim_bytes(&mut self) {
-        while self.bytes > self.header.limits.bytes && self.remove_oldest_if(|_| true) {
+        while self.changes.bytes() > self.header.limits.bytes && self.remove_oldest_if(|_| true) {
             self.is_full = true;
         }
     }
@@ -134,12 +113,10 @@ impl History {
         self.header.newest = self.header.newest.max(stamp);
     }
 
+    /// Removes all changes of the oldest stamp.
     fn remove_oldest_if(&mut self, is_due: impl Fn(Stamp) -> bool) -> bool {
-        let oldest = self.commits.get_min().map(|(stamp, _)| *stamp).filter(|stamp| is_due(*stamp));
-        let Some((stamp, commit)) = oldest.and_then(|stamp| self.commits.remove_with_key(&stamp)) else {
-            return false;
-        };
-        self.bytes -= bytes_of(&commit);
+        let Some(stamp) = self.changes.remove_oldest_if(is_due) else { return false };
+        while self.changes.remove_oldest_if(|next| next == stamp).is_some() {}
         self.header.start = stamp;
         true
     }

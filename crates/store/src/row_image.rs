@@ -20,11 +20,11 @@ use crate::error::StoreError;
 use crate::row::Row;
 
 #[derive(Serialize, Deserialize)]
-struct RowImage<'a> {
+pub(crate) struct RowImage<'a> {
     version: u64,
     expires_at: Option<u64>,
     #[serde(borrow, with = "serde_bytes")]
-    key: &'a [u8],
+    pub(crate) key: &'a [u8],
     #[serde(borrow)]
     value: ValueImage<'a>,
 }
@@ -33,6 +33,22 @@ struct RowImage<'a> {
 enum ValueImage<'a> {
     Bytes(#[serde(borrow, with = "serde_bytes")] &'a [u8]),
     Collection(#[serde(with = "crate::collection::formats")] Arc<Collection>),
+}
+
+impl<'a> RowImage<'a> {
+    #[inline]
+    pub(crate) fn of(row: &'a Row) -> Self {
+        let value = row.to_collection().map_or_else(|| ValueImage::Bytes(row.body()), ValueImage::Collection);
+        Self { version: row.version(), expires_at: row.expires_at(), key: row.key(), value }
+    }
+
+    #[inline]
+    pub(crate) fn into_row(self) -> Row {
+        match self.value {
+            ValueImage::Bytes(body) => Row::bytes(self.version, self.expires_at, self.key, body),
+            ValueImage::Collection(value) => Row::collection(self.version, self.expires_at, self.key, value),
+        }
+    }
 }
 
 /// Decodes the head of a row in a checkpoint, without its value.
@@ -68,9 +84,7 @@ fn invalid(cause: String) -> StoreError {
 /// # Errors
 /// `Encoding`.
 pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-    let value = row.to_collection().map_or_else(|| ValueImage::Bytes(row.body()), ValueImage::Collection);
-    let image = RowImage { version: row.version(), expires_at: row.expires_at(), key: row.key(), value };
-    encoding::append(&image, out)
+    encoding::append(&RowImage::of(row), out)
 }
 
 /// Decodes a row from arbitrary bytes. Does not check that the value is a valid record.
@@ -78,11 +92,7 @@ pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding`.
 pub fn decode(bytes: &[u8]) -> Result<Row, StoreError> {
-    let image: RowImage<'_> = encoding::decode(bytes).map_err(invalid)?;
-    Ok(match image.value {
-        ValueImage::Bytes(body) => Row::bytes(image.version, image.expires_at, image.key, body),
-        ValueImage::Collection(value) => Row::collection(image.version, image.expires_at, image.key, value),
-    })
+    encoding::decode(bytes).map(RowImage::into_row).map_err(invalid)
 }
 
 #[cfg(test)]

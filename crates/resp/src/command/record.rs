@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::{Row, Value};
-use mnemon_table::schema::{AccessMode, Attribute, AttributeType, Schema};
+use mnemon_table::schema::{AccessMode, Attribute, AttributeType};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, RecordRef, Term, TermRef, json};
 
@@ -200,30 +200,47 @@ pub(super) fn record_json(
     names: &[&str],
 ) -> Result<Vec<u8>, TableError> {
     let mut text = Vec::with_capacity(record.as_bytes().len() * 2);
-    json::write_record(record, names, &mut text).map_err(|error| {
+    put_record(table, record, names, &mut text).map(|()| text)
+}
+
+fn put_record(
+    table: &Table,
+    record: RecordRef<'_>,
+    names: &[&str],
+    text: &mut Vec<u8>,
+) -> Result<(), TableError> {
+    json::write_record(record, names, text).map_err(|error| {
         let key = record.key().map(|key| format!(" with key {key}")).unwrap_or_default();
         let cause = format!("the stored record{key} cannot be converted to JSON: {error}");
         TableError::BadRecord { table: table.name(), cause }
-    })?;
-    Ok(text)
+    })
 }
 
-/// Formats a database row: the value of a string, or the type and size of a collection.
+/// Formats a database row. A collection has only its type and size.
 fn database_json(row: &Row) -> Vec<u8> {
-    let mut text = b"{\"key\":".to_vec();
-    json::write(TermRef::Binary(row.key()), &mut text);
+    let mut text = Vec::new();
+    put_database_row(row, false, &mut text);
+    text
+}
+
+fn put_database_row(row: &Row, has_elements: bool, text: &mut Vec<u8>) {
+    text.extend_from_slice(b"{\"key\":");
+    json::write(TermRef::Binary(row.key()), text);
     match row.value() {
         Value::Bytes(body) => {
             text.extend_from_slice(b",\"value\":");
-            json::write(TermRef::Binary(body), &mut text);
+            json::write(TermRef::Binary(body), text);
         }
         Value::Collection(collection) => {
             let facts = format!(",\"type\":\"{}\",\"size\":{}", collection.type_name(), collection.len());
             text.extend_from_slice(facts.as_bytes());
+            if has_elements {
+                text.extend_from_slice(b",\"value\":");
+                json::write(&collection.to_term(), text);
+            }
         }
     }
     text.push(b'}');
-    text
 }
 
 /// Formats a row for an event: its record, or an array of records for a bag.
@@ -231,40 +248,46 @@ fn database_json(row: &Row) -> Vec<u8> {
 /// # Errors
 /// Same as [`record_json`].
 pub(super) fn row_json(table: &Table, row: &Row) -> Result<Vec<u8>, TableError> {
-    row_json_in(table, &table.schema_of(row.version()), row)
-}
-
-/// Like [`row_json`], for a row whose schema is known.
-pub(super) fn row_json_in(table: &Table, schema: &Schema, row: &Row) -> Result<Vec<u8>, TableError> {
     if table.is_database() {
         return Ok(database_json(row));
     }
-    let names = schema.attribute_names();
-    if let Value::Bytes(body) = row.value() {
-        return record_json(table, RecordRef::trusted(body), &names);
-    }
-    let mut text = b"[".to_vec();
-    for record in records(row) {
-        if text.len() > 1 {
-            text.push(b',');
+    let mut text = Vec::with_capacity(row.body().len() * 2);
+    put_whole_row(table, &table.schema_of(row.version()).attribute_names(), row, &mut text).map(|()| text)
+}
+
+/// Like [`row_json`], for a row whose attributes are known. It includes the elements of a database's collection.
+pub(super) fn put_whole_row(
+    table: &Table,
+    names: &[&str],
+    row: &Row,
+    text: &mut Vec<u8>,
+) -> Result<(), TableError> {
+    if table.is_database() {
+        put_database_row(row, true, text);
+    } else if let Some(body) = row.as_bytes() {
+        put_record(table, RecordRef::trusted(body), names, text)?;
+    } else {
+        text.push(b'[');
+        for (number, record) in records(row).enumerate() {
+            text.extend((number > 0).then_some(b','));
+            put_record(table, record, names, text)?;
         }
-        text.extend_from_slice(&record_json(table, record, &names)?);
+        text.push(b']');
     }
-    text.push(b']');
-    Ok(text)
+    Ok(())
 }
 
 /// A row's key for an event.
 pub(super) fn key_json(table: &Table, row: &Row) -> Vec<u8> {
     let mut text = Vec::new();
-    if table.is_database() {
-        json::write(TermRef::Binary(row.key()), &mut text);
-        return text;
-    }
-    let key = records(row).find_map(|record| record.key().and_then(|term| term.to_term().ok()));
-    match &key {
-        Some(key) => json::write(key, &mut text),
-        None => text.extend_from_slice(b"null"),
-    }
+    put_key(table, row, &mut text);
     text
+}
+
+pub(super) fn put_key(table: &Table, row: &Row, text: &mut Vec<u8>) {
+    match table.is_database() {
+        true => json::write(TermRef::Binary(row.key()), text),
+        false if let Some(key) = records(row).find_map(|record| record.key()) => json::write(key, text),
+        false => text.extend_from_slice(b"null"),
+    }
 }

@@ -1,5 +1,6 @@
 //! The commands on a table's history: its setting, its feed, its consumers and the versions of a key.
 
+use core::fmt::NumBuffer;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,30 +122,38 @@ pub(super) fn info(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
     }))
 }
 
-/// A change as JSON. Its stamp is a string, because it exceeds the integers of JavaScript.
-fn change_json(table: &Table, schema: &Schema, change: &Change) -> Result<Reply, TableError> {
-    let (stamp, time, cause) = (change.stamp.0, time_text(change.stamp.time_ms()), change.cause.name());
-    let mut text = format!(r#"{{"stamp":"{stamp}","time":"{time}","cause":"{cause}","key":"#).into_bytes();
-    text.extend(
-        change.new.as_ref().or(change.old.as_ref()).into_iter().flat_map(|row| record::key_json(table, row)),
-    );
-    for (name, row) in [(r#","old":"#, &change.old), (r#","new":"#, &change.new)] {
-        text.extend(name.bytes());
-        text.extend(
-            row.as_ref()
-                .map_or_else(|| Ok(b"null".to_vec()), |row| record::row_json_in(table, schema, row))?,
-        );
-    }
-    text.push(b'}');
-    Ok(Reply::Bulk(text))
-}
-
+/// Each change as JSON. A stamp is a string, because it exceeds the integers of JavaScript.
 fn changes_json(table: &Table, schema: &Schema, changes: &[Change]) -> Result<Reply, TableError> {
-    changes
-        .iter()
-        .map(|change| change_json(table, schema, change))
-        .collect::<Result<_, _>>()
-        .map(Reply::Array)
+    let (names, mut all, mut text) =
+        (schema.attribute_names(), Vec::with_capacity(changes.len()), Vec::new());
+    for together in changes.chunk_by(|one, other| one.stamp.time_ms() == other.stamp.time_ms()) {
+        let time = time_text(together[0].stamp.time_ms());
+        for Change { stamp, cause, old, new } in together {
+            let mut digits = NumBuffer::new();
+            let head = [
+                r#"{"stamp":""#,
+                stamp.0.format_into(&mut digits),
+                r#"","time":""#,
+                &time,
+                r#"","cause":""#,
+                cause.name(),
+                r#"","key":"#,
+            ];
+            text.clear();
+            head.iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+            new.iter().chain(old).take(1).for_each(|row| record::put_key(table, row, &mut text));
+            for (name, row) in [(br#","old":"#, old), (br#","new":"#, new)] {
+                text.extend_from_slice(name);
+                match row {
+                    Some(row) => record::put_whole_row(table, &names, row, &mut text)?,
+                    None => text.extend_from_slice(b"null"),
+                }
+            }
+            text.push(b'}');
+            all.push(Reply::Bulk(text.clone()));
+        }
+    }
+    Ok(Reply::Array(all))
 }
 
 /// `T.FEED table SNAPSHOT|NOW|cursor|CONSUMER name [COUNT n] [BLOCK ms]`

@@ -12,6 +12,7 @@ mod dump;
 mod eviction;
 mod field_expiry;
 mod hash;
+mod history;
 mod join;
 mod key;
 mod late;
@@ -139,6 +140,7 @@ fn sessions_do_the_same_where_commits_are_answered_later() {
         "tables_are_listed_described_and_dropped",
         "a_bounded_table_stays_within_its_bound",
         "eviction::",
+        "a_cache_leaves_room_for_its_history",
         "costs::",
     ];
     mnemon_testkit::run_again_late(&["session::"], &local);

@@ -1,7 +1,6 @@
 //! One change of a history, and the order of changes.
 
 use std::cmp::Ordering;
-use std::iter::{Peekable, from_fn};
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -10,7 +9,7 @@ use crate::encoding;
 use crate::error::StoreError;
 use crate::event::Cause;
 use crate::row::Row;
-use crate::row_image;
+use crate::row_image::RowImage;
 use crate::stamp::Stamp;
 
 /// The net effect of a commit on one key. At least one of the rows is present.
@@ -26,13 +25,15 @@ pub struct Change {
     pub new: Option<Row>,
 }
 
-/// A change in a file or a message, with its rows as [images](row_image).
+/// A change in a file, a message or a history's memory.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ChangeImage {
+pub(super) struct ChangeImage<'a> {
     stamp: Stamp,
     cause: Cause,
-    old: Option<ByteBuf>,
-    new: Option<ByteBuf>,
+    #[serde(borrow)]
+    old: Option<RowImage<'a>>,
+    #[serde(borrow)]
+    new: Option<RowImage<'a>>,
 }
 
 /// A place between two changes, which are ordered by stamp and then by key.
@@ -44,6 +45,26 @@ pub struct Position {
     pub key: Option<ByteBuf>,
 }
 
+impl<'a> ChangeImage<'a> {
+    pub(super) fn of(Change { stamp, cause, old, new }: &'a Change) -> Self {
+        Self {
+            stamp: *stamp,
+            cause: *cause,
+            old: old.as_ref().map(RowImage::of),
+            new: new.as_ref().map(RowImage::of),
+        }
+    }
+
+    pub(super) fn key(self) -> &'a [u8] {
+        self.new.or(self.old).map_or(&[], |row| row.key)
+    }
+
+    pub(super) fn into_change(self) -> Change {
+        let Self { stamp, cause, old, new } = self;
+        Change { stamp, cause, old: old.map(RowImage::into_row), new: new.map(RowImage::into_row) }
+    }
+}
+
 impl Change {
     /// The key of the row.
     #[must_use]
@@ -51,10 +72,14 @@ impl Change {
         self.new.as_ref().or(self.old.as_ref()).map_or(&[], Row::key)
     }
 
-    /// The bytes that count towards a history's limit. A row counts in both changes that share it.
+    /// Its memory. A row counts in both changes that share it.
     #[must_use]
     pub fn memory(&self) -> usize {
-        size_of::<Self>() + self.old.iter().chain(&self.new).map(Row::memory).sum::<usize>()
+        size_of::<Self>() + self.rows().map(Row::memory).sum::<usize>()
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = &Row> {
+        self.old.iter().chain(&self.new)
     }
 
     /// Encodes changes for a file or a message.
@@ -62,28 +87,9 @@ impl Change {
     /// # Errors
     /// `Encoding`.
     pub fn encode_all<'c>(changes: impl IntoIterator<Item = &'c Self>) -> Result<Vec<u8>, StoreError> {
-        let image = |row: &Option<Row>| {
-            let encode =
-                |row: &Row| row_image::encode(row, Vec::with_capacity(row.memory())).map(ByteBuf::from);
-            row.as_ref().map(encode).transpose()
-        };
-        changes.into_iter().try_fold(Vec::new(), |bytes, Self { stamp, cause, old, new }| {
-            encoding::append(
-                &ChangeImage { stamp: *stamp, cause: *cause, old: image(old)?, new: image(new)? },
-                bytes,
-            )
-        })
-    }
-
-    /// Encodes the next changes, until they reach a size.
-    pub(super) fn encode_some<'c>(
-        changes: &mut Peekable<impl Iterator<Item = &'c Self>>,
-        max_bytes: usize,
-    ) -> Result<Vec<u8>, StoreError> {
-        let mut bytes = 0;
-        Self::encode_all(from_fn(|| {
-            changes.next_if(|_| bytes < max_bytes).inspect(|of| bytes += of.memory())
-        }))
+        changes
+            .into_iter()
+            .try_fold(Vec::new(), |bytes, change| encoding::append(&ChangeImage::of(change), bytes))
     }
 
     /// Decodes the result of [`encode_all`](Self::encode_all).
@@ -91,12 +97,10 @@ impl Change {
     /// # Errors
     /// `Encoding`.
     pub fn decode_all(mut bytes: &[u8]) -> Result<Vec<Self>, StoreError> {
-        let row = |image: Option<ByteBuf>| image.map(|image| row_image::decode(&image)).transpose();
         let mut changes = Vec::new();
         while !bytes.is_empty() {
-            let (ChangeImage { stamp, cause, old, new }, rest) =
-                encoding::take(bytes).map_err(StoreError::Encoding)?;
-            changes.push(Self { stamp, cause, old: row(old)?, new: row(new)? });
+            let (image, rest) = encoding::take(bytes).map_err(StoreError::Encoding)?;
+            changes.push(ChangeImage::into_change(image));
             bytes = rest;
         }
         Ok(changes)
@@ -108,12 +112,6 @@ impl Position {
     #[must_use]
     pub fn after(stamp: Stamp) -> Self {
         Self { stamp, key: None }
-    }
-
-    /// The position directly after a change.
-    #[must_use]
-    pub fn behind(change: &Change) -> Self {
-        Self { stamp: change.stamp, key: Some(change.key().to_vec().into()) }
     }
 
     /// Whether a change comes after this position.

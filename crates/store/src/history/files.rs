@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
 use mnemon_disc::{CheckpointRef, Disc, Headroom, NodeId};
 
-use super::{Change, Header, History, HistoryCell};
+use super::{Change, Header, History, HistoryCell, KeptChange, Position};
 use crate::checkpoint::failed;
 use crate::copy::TableReplica;
 use crate::encoding;
@@ -50,7 +50,7 @@ impl Histories {
     /// Appends the headers to a list of tables. Without histories, it appends nothing.
     pub(crate) fn append_headers(&self, tables: Vec<u8>) -> Result<Vec<u8>, StoreError> {
         let listed =
-            |(table, history): &(TableId, History)| (*table, history.header, !history.commits.is_empty());
+            |(table, history): &(TableId, History)| (*table, history.header, !history.changes.is_empty());
         let all: Vec<Listed> = self.0.iter().map(listed).collect();
         if all.is_empty() { Ok(tables) } else { encoding::append(&all, tables) }
     }
@@ -63,7 +63,7 @@ impl Histories {
         node: NodeId,
     ) -> Result<Vec<CheckpointRef>, StoreError> {
         let (mut files, disc): (_, Arc<dyn Disc>) = (Vec::new(), Headroom::new(disc.clone()));
-        for (table, history) in self.0.iter().filter(|(_, history)| !history.commits.is_empty()) {
+        for (table, history) in self.0.iter().filter(|(_, history)| !history.changes.is_empty()) {
             let (table, clock) = (file_id(*table), history.header.revision);
             let current = known.iter().find(|file| (file.table, file.clock) == (table, clock));
             let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
@@ -86,9 +86,9 @@ fn write(
         CheckpointWriter::create(disc.clone(), header, CheckpointOptions::default()).map_err(failed)?;
     file.push(&encoding::append(&(history.header.epoch, history.header.start), Vec::new())?)
         .map_err(failed)?;
-    let mut changes = history.commits.values().flat_map(|commit| commit.iter()).peekable();
+    let mut changes = history.changes.after(&Position::default()).peekable();
     while changes.peek().is_some() {
-        let entry = Change::encode_some(&mut changes, ENTRY_BYTES / 2)?;
+        let entry = KeptChange::encode_some(&mut changes, ENTRY_BYTES / 2)?;
         let mut pieces = entry.chunks(ENTRY_BYTES);
         while let Some(piece) = pieces.next() {
             file.push_piece(piece, pieces.len() == 0).map_err(failed)?;
@@ -172,6 +172,6 @@ impl TableReplica {
         let is_saved = |history: &History| {
             files.iter().any(|file| (file.table, file.clock) == (file_id(self.id()), history.header.revision))
         };
-        history.as_ref().filter(|history| !is_saved(history)).map_or(0, |history| history.bytes)
+        history.as_ref().filter(|history| !is_saved(history)).map_or(0, |history| history.changes.bytes())
     }
 }

@@ -96,7 +96,7 @@ impl Recording {
             if is_replaced || net.iter().any(|change| change.memory() > max_bytes) {
                 history.lose_until(self.stamp);
             } else {
-                history.add(net.into_iter().collect());
+                history.add_all(&net);
             }
         });
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Change, Header, History, HistoryCell, HistoryLimits, Position};
+use super::{Change, Header, History, HistoryCell, HistoryLimits, KeptChange, Position};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
@@ -184,9 +184,9 @@ impl Store {
         let history = copy.history.history.lock().clone();
         let Some(history) = history.filter(|history| history.saved < last) else { return Ok(()) };
         let (Header { epoch, start, .. }, after) = (history.header, Position::after(history.saved));
-        let mut changes = history.changes_after(&after).peekable();
+        let mut changes = history.changes.after(&after).peekable();
         loop {
-            let piece = Change::encode_some(&mut changes, self.limits().piece_bytes())?;
+            let piece = KeptChange::encode_some(&mut changes, self.limits().piece_bytes())?;
             let until = if changes.peek().is_some() { Stamp::NONE } else { last };
             let step = HistoryStep::Save { epoch, start, until, changes: piece.into() };
             journal.begin_history(copy.id(), &step)?.note(self.clock())?;

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, History, HistoryLimits, Position};
+use super::{History, HistoryLimits, KeptChange, Position};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::row::Row;
@@ -66,40 +66,33 @@ pub struct RowsPage {
     pub status: HistoryStatus,
 }
 
-impl History {
-    pub(super) fn changes_after<'h>(&'h self, after: &'h Position) -> impl Iterator<Item = &'h Change> {
-        self.commits
-            .range(after.stamp..)
-            .flat_map(move |(_, commit)| &commit[commit.partition_point(|change| !after.precedes(change))..])
-    }
-}
-
 impl HistoryView {
     /// All changes after a position, whether or not their stamps are closed.
-    pub fn changes_after<'v>(&'v self, after: &'v Position) -> impl Iterator<Item = &'v Change> {
-        self.history.changes_after(after)
+    pub fn changes_after<'v>(&'v self, after: &Position) -> impl Iterator<Item = KeptChange<'v>> + use<'v> {
+        self.history.changes.after(after)
     }
 
     /// The next closed changes, and the position after them unless there are no more.
     #[must_use]
-    pub fn page<'v>(
-        &'v self,
-        after: &'v Position,
+    pub fn page(
+        &self,
+        after: &Position,
         limits: PageLimits,
         max_bytes: usize,
-    ) -> (Vec<&'v Change>, Option<Position>) {
-        let (mut page, mut bytes) = (Vec::<&Change>::new(), 0);
-        for change in self.changes_after(after).take_while(|change| change.stamp <= self.status.closed) {
+    ) -> (Vec<KeptChange<'_>>, Option<Position>) {
+        let (mut page, mut bytes) = (Vec::<KeptChange<'_>>::new(), 0);
+        for change in self.changes_after(after).take_while(|change| change.stamp() <= self.status.closed) {
             let is_full = page.len() >= limits.most || bytes >= max_bytes;
-            match page.last() {
+            match page.last().copied() {
                 None if limits.most == 0 => return (page, Some(after.clone())),
-                Some(last) if last.stamp < change.stamp && (is_full || page.len() >= limits.wanted) => {
-                    let end = Position::after(last.stamp);
-                    return (page, Some(end));
+                Some(last) if last.stamp() < change.stamp() && (is_full || page.len() >= limits.wanted) => {
+                    return (page, Some(Position::after(last.stamp())));
                 }
                 Some(last) if is_full => {
-                    let end = Position::behind(last);
-                    return (page, Some(end));
+                    return (
+                        page,
+                        Some(Position { stamp: last.stamp(), key: Some(last.key().to_vec().into()) }),
+                    );
                 }
                 _ => {}
             }
@@ -110,10 +103,8 @@ impl HistoryView {
     }
 
     /// The changes of one key below a stamp, newest first. O(changes of the table).
-    pub fn versions<'v>(&'v self, key: &'v [u8], before: Stamp) -> impl Iterator<Item = &'v Change> {
-        self.history.commits.range(..before).rev().filter_map(move |(_, commit)| {
-            commit.binary_search_by(|change| change.key().cmp(key)).ok().map(|at| &commit[at])
-        })
+    pub fn versions<'v>(&'v self, key: &'v [u8], before: Stamp) -> impl Iterator<Item = KeptChange<'v>> {
+        self.history.changes.before(before).rev().filter(move |change| change.key() == key)
     }
 }
 
@@ -125,7 +116,9 @@ impl TableReplica {
             return None;
         }
         let history = self.history.history.lock();
-        history.as_ref().map(|history| (history.header.limits, history.header.setting, history.bytes))
+        history
+            .as_ref()
+            .map(|history| (history.header.limits, history.header.setting, history.changes.bytes()))
     }
 
     /// Whether a migration is filling the replica with rows and history. It must then not delete rows on its own.
@@ -180,7 +173,7 @@ impl Store {
             last: last.max(header.newest),
             limits: header.limits,
             setting: header.setting,
-            bytes: history.bytes,
+            bytes: history.changes.bytes(),
             is_full: history.is_full,
         };
         Ok(Some(HistoryView { history, status }))
@@ -217,12 +210,10 @@ impl Store {
         };
         // A row's change is recorded before its lock is released, so this history has all that the scan has seen.
         let Some(view) = self.history(copy)? else { return Ok(None) };
-        for (_, commit) in view.history.commits.range((Bound::Excluded(stamp), Bound::Unbounded)).rev() {
-            for change in commit.iter() {
-                let at = position(change.key());
-                if after.is_none_or(|after| *after < *at) && next.as_ref().is_none_or(|end| *at <= **end) {
-                    found.insert(at, change.old.clone());
-                }
+        for change in view.history.changes.after(&Position::after(stamp)).rev() {
+            let at = position(change.key());
+            if after.is_none_or(|after| *after < *at) && next.as_ref().is_none_or(|end| *at <= **end) {
+                found.insert(at, change.to_change().old);
             }
         }
         let (mut rows, mut bytes) = (Vec::<Row>::new(), 0);

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
-use mnemon_store::history::{Change, HistoryStatus, HistoryStep, HistoryView, PageLimits, Position};
+use mnemon_store::history::{
+    Change, HistoryStatus, HistoryStep, HistoryView, KeptChange, PageLimits, Position,
+};
 use mnemon_store::{Cause, Stamp, StoreError, encoding};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -179,20 +181,20 @@ fn look_up(rows: &LocalTable, question: &Question) -> Result<Option<Answer<ByteB
             let (mut all, mut bytes) = (view.versions(key, *before).take(*most).peekable(), 0);
             let take = || all.next_if(|_| bytes < max_bytes).inspect(|change| bytes += change.memory());
             let page = Vec::from_iter(std::iter::from_fn(take));
-            let next = all.peek().and(page.last()).map(|last| Position::after(last.stamp));
+            let next = all.peek().and(page.last()).map(|last| Position::after(last.stamp()));
             (page, next)
         }
         Question::Await(_) | Question::Rows { .. } | Question::Backlog(_) => (Vec::new(), None),
     };
     let number =
         if let Question::Backlog(after) = question { backlog(&view, after, store.now_ms()) } else { 0 };
-    Ok(Some(Answer { status: view.status, changes: Change::encode_all(changes)?.into(), next, number }))
+    Ok(Some(Answer { status: view.status, changes: KeptChange::encode_all(changes)?.into(), next, number }))
 }
 
 /// O(changes after the position).
 fn backlog(view: &HistoryView, after: &Position, now_ms: u64) -> u64 {
     let (mut unread, limits) = (view.changes_after(after).peekable(), view.status.limits);
-    let age_ms = unread.peek().map_or(0, |oldest| now_ms.saturating_sub(oldest.stamp.time_ms()));
+    let age_ms = unread.peek().map_or(0, |oldest| now_ms.saturating_sub(oldest.stamp().time_ms()));
     let bytes: u64 = unread.map(|change| change.memory() as u64).sum();
     (100 * age_ms / limits.age_ms.max(1)).max(100 * bytes / limits.bytes.max(1))
 }

@@ -65,6 +65,15 @@ pub(crate) fn check_setting(table: &Table, limits: Option<HistoryLimits>) -> Res
             format!("the age in milliseconds and the size of a history must be from 1 to {MAX_LIMIT}");
         return Err(TableError::BadSchema(cause));
     }
+    if let Some((HistoryLimits { bytes, .. }, max)) = limits.zip(table.diagnostics().max_memory())
+        && table.is_database()
+        && bytes > max / 2
+    {
+        return Err(TableError::BadSchema(format!(
+            "a database reserves the size of its history, and {bytes} bytes are more than half of the memory limit; \
+             choose a smaller size"
+        )));
+    }
     Ok(())
 }
 
