@@ -1,20 +1,23 @@
 //! The archive, which keeps the changes of tables with history beside the backups.
 //!
-//! Every 10 seconds, one node closes a common stamp in all those tables, and writes their changes up to it as a
-//! *segment*. A backup is a *base* of a table if its header has a [`Span`] for it. Replaying the segments onto a base
-//! gives the table at any later stamp. The header of each segment also lists the periods that the archive can reach.
+//! A cluster's replicated tables form one *series*, and the local tables of each node another. Every 10 seconds, one
+//! node closes a common stamp in the tables of a series, and writes their changes up to it as a *segment*. A backup is a
+//! *base* of a table if its header has a [`Span`] for it. Replaying the segments onto a base gives the table at any
+//! later stamp. The header of each segment also lists the periods that the series can reach.
 //!
 //! Invariant: the archive only reads the tables. If it falls behind their history, it begins again with a new base,
 //! which leaves a gap between two periods.
 
 mod bases;
+mod copies;
 mod files;
+mod pruning;
 mod replay;
 mod rounds;
 mod running;
 mod track;
 
-pub(crate) use bases::Marks;
+pub(crate) use bases::{Marks, spans_in};
 pub(crate) use files::{DIRECTORY, is_archived};
 pub(crate) use replay::Archive;
 pub(crate) use running::ArchiveState;

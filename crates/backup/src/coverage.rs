@@ -53,22 +53,19 @@ pub struct Coverage {
     /// The labels of the missing tables. `node/*` means all local tables of a node, and `*` any replicated table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
-    /// The archive whose segments continue this backup.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) series: String,
     /// The stamps between which it shows the tables that have history.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) spans: BTreeMap<String, Span>,
     /// In a segment of the archive, what that has of each table.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "Tracks::is_empty")]
     pub(crate) tracks: Tracks,
 }
 
 /// The coverage of a file whose header states none.
 impl Default for Coverage {
     fn default() -> Self {
-        let (missing, series, spans, tracks) = Default::default();
-        Self { scope: Scope::Node, missing, series, spans, tracks }
+        let (missing, spans, tracks) = Default::default();
+        Self { scope: Scope::Node, missing, spans, tracks }
     }
 }
 

@@ -10,12 +10,19 @@ pub const SCHEDULED: &str = "scheduled-";
 /// The name suffix of a scheduled backup from which some tables are missing.
 pub(crate) const PARTIAL: &str = "-partial";
 
+const CLUSTER: &str = "cluster-";
+
 /// The end of the year 9999, which is the last time that `humantime` can format.
 const LAST_MS: u64 = 253_402_300_799_999;
 
 /// The name of a backup that was requested without one.
 pub(crate) fn default_name(node: &str, now_ms: u64) -> String {
-    format!("{}-{}", plain(node), time_text(now_ms))
+    timed(&plain(node), now_ms)
+}
+
+/// Appends a time to a valid name.
+pub(crate) fn timed(name: &str, time_ms: u64) -> String {
+    format!("{name}-{}", time_text(time_ms))
 }
 
 /// The name of a scheduled backup. Names of one node sort by their times.
@@ -58,7 +65,17 @@ pub(crate) fn is_partial(name: &str) -> bool {
 /// Takes the place of the node name in cluster backups. It differs between clusters, so that a new cluster never
 /// prunes the backups of the one that it replaces.
 pub(crate) fn of_cluster(id: u128) -> String {
-    format!("cluster-{:08x}", id as u32)
+    format!("{CLUSTER}{:08x}", id as u32)
+}
+
+/// Stands for a member of a cluster, and differs from that of a node with the same name in another cluster.
+pub(crate) fn of_member(cluster: u128, node: &str) -> String {
+    format!("{}.{}", of_cluster(cluster), plain(node))
+}
+
+/// The node in the result of [`of_member`]. Returns any other name unchanged.
+pub(crate) fn node_in(name: &str) -> &str {
+    name.strip_prefix(CLUSTER).and_then(|rest| rest.split_once('.')).map_or(name, |(_, node)| node)
 }
 
 /// Makes the name of a temporary file unique.

@@ -54,6 +54,8 @@ pub struct PastTable {
     pub name: String,
     /// The first and last millisecond of each period in which it can be restored. There are gaps between them.
     pub periods: Vec<(u64, u64)>,
+    /// The cluster or node from whose archive it comes, unless it comes from its history.
+    pub archive: Option<String>,
     /// The number of keys that have changed since the moment, if the table's history includes that.
     pub changed_keys: Option<u64>,
     /// Its named consumers, which need a new snapshot after a restore in place.
@@ -173,7 +175,7 @@ impl Backups {
             all.into_iter().partition(|(_, sources)| sources.includes(stamp));
         let left_out = Vec::from_iter(others.iter().map(|(name, sources)| sources.describe(name)));
         if found.is_empty() || moment.tables.is_some() && !left_out.is_empty() {
-            return Err(unavailable(stamp, &left_out));
+            return Err(unavailable(stamp, &left_out, &archive));
         }
         let archived =
             found.iter().filter(|(_, sources)| !sources.is_live_at(stamp)).map(|(name, _)| name.clone());
@@ -193,12 +195,15 @@ impl Backups {
         for (table, sources) in &found {
             let mut past = sources.describe(table);
             match (replays.remove(table), &sources.live) {
-                (Some(replay), _) => archive.write_table((table, replay), &mut writer).await?,
+                (Some(replay), _) => {
+                    past.archive = Some(replay.series().to_owned());
+                    archive.write_table((table, replay), &mut writer).await?;
+                }
                 (None, Some((live, _))) => {
                     write_live(catalog, live, stamp, &mut writer, progress).await?;
                     past.changed_keys = count_changed_keys(live, stamp).await.ok();
                 }
-                (None, None) => return Err(unavailable(stamp, &[past])),
+                (None, None) => return Err(unavailable(stamp, &[past], &archive)),
             }
             let consumers = Consumer::list(catalog, Some(table)).await.unwrap_or_default();
             tables.push(PastTable { consumers: consumers.into_iter().map(|of| of.name).collect(), ..past });
@@ -209,12 +214,15 @@ impl Backups {
     }
 }
 
-fn unavailable(stamp: Stamp, tables: &[PastTable]) -> BackupError {
+fn unavailable(stamp: Stamp, tables: &[PastTable], archive: &Archive<'_>) -> BackupError {
+    let unread =
+        archive.failure.as_ref().map(|cause| format!("\nsome files of the archive cannot be read: {cause}"));
     let line = |table: &PastTable| format!("\n  {}: {}", table.name, table.periods_text());
     BackupError::Unsupported(format!(
-        "neither the history nor the archive includes {}; choose a time within these periods:{}",
+        "neither the history nor the archive includes {}; choose a time within these periods:{}{}",
         time_text(stamp.time_ms()),
-        if tables.is_empty() { " none".to_owned() } else { tables.iter().map(line).collect() }
+        if tables.is_empty() { " none".to_owned() } else { tables.iter().map(line).collect() },
+        unread.unwrap_or_default()
     ))
 }
 

@@ -41,6 +41,8 @@ pub(crate) enum Request {
     KeyHolder(String),
     Archive,
     ArchiveNames,
+    /// The bases of this series of the archive.
+    Bases(String),
 }
 
 /// Another member of the cluster.
@@ -128,6 +130,7 @@ pub(crate) async fn serve(backups: Arc<Backups>, request: Vec<u8>) -> Option<Vec
         Request::HasKey => Ok(as_json(backups.options.key.is_some())),
         Request::Archive => Ok(as_json(backups.archive.lock().status.clone())),
         Request::ArchiveNames => backups.archive_names().await.map(as_json),
+        Request::Bases(series) => backups.bases_of(&series).await.map(as_json),
         Request::KeyHolder(node) => backups.record_key_holder(node).await.map(as_json),
     };
     Some(encode(&reply.map_err(|cause| cause.to_string()), &contents))

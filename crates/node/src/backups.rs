@@ -202,13 +202,13 @@ impl NodeBackups {
     /// Starts the backup schedule. Must be called after the cluster has been started: until then the catalog
     /// does not expect the cluster's tables, and a backup without them would count as complete.
     pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
-        let (backups, scope) = (self.backups.clone(), settings.scope);
+        let (backups, scope, keep) = (self.backups.clone(), settings.scope, settings.keep);
         self.tasks.push(tokio::spawn(backups.clone().announce_key()));
         self.tasks.extend(settings.has_archive.then(|| {
             let (backups, disc) = (backups.clone(), disc.clone());
             tokio::spawn(async move {
                 await_loading(disc).await;
-                backups.run_archive(scope).await;
+                backups.run_archive(scope, keep).await;
             })
         }));
         self.tasks.extend(settings.every().map(|every| {

@@ -1,37 +1,45 @@
-//! Finds the stamps between which a backup shows its tables, so that it can serve as a base.
+//! The backups from which a replay can start, and the stamps between which they show their tables.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mnemon_table::history::{self, Period, Stamp};
+use mnemon_table::history::{Period, Stamp};
 use mnemon_table::{Catalog, Table};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::files::{Kind, Series};
 use super::{Span, present};
+use crate::error::BackupError;
+use crate::reader::BackupReader;
+use crate::service::{Backups, offload};
 
 /// How long a backup waits for a table's history. It is then taken anyway, but is no base of that table.
 const WAIT: Duration = Duration::from_secs(3);
+
+/// A backup, with the tables of which it is a base.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Base {
+    /// The time in its name.
+    pub(super) time_ms: u64,
+    pub(super) spans: BTreeMap<String, Span>,
+}
 
 /// The stamps that were closed before a backup's snapshot was opened.
 #[derive(Default)]
 pub(crate) struct Marks(Vec<(Arc<Table>, u64, Stamp)>);
 
-/// The tables whose changes the archive keeps. In a cluster, it leaves out the local ones.
-pub(super) fn is_archivable(catalog: &Catalog, table: &Table) -> bool {
-    catalog.router().member_name().is_none() || catalog.directory().is_replicated(&table.name())
-}
-
 impl Marks {
     /// Call this before opening the snapshot of some tables, or of all.
-    pub(crate) async fn before(catalog: &Catalog, names: Option<&[String]>) -> Self {
-        let mut tables = history::tables(catalog);
-        tables.retain(|table| {
-            is_archivable(catalog, table) && names.is_none_or(|names| names.contains(&table.name()))
-        });
+    pub(crate) async fn before(catalog: &Catalog, series: &Series, names: Option<&[String]>) -> Self {
+        let mut tables = series.tables(catalog);
+        tables.retain(|table| names.is_none_or(|names| names.contains(&table.name())));
         let mark = async |table: Arc<Table>| {
-            let stamp = present(catalog.now_ms(), [Period::current(&table).await.ok()?.newest]);
+            let Period { newest, closed, .. } = Period::current(&table).await.ok()?;
+            let stamp = present(catalog.now_ms(), [newest, closed]);
             let epoch = Period::close(&table, stamp).await.ok()?.epoch;
             Some((table, epoch, stamp))
         };
@@ -48,5 +56,27 @@ impl Marks {
         };
         let spans = join_all(Vec::from_iter(self.0.into_iter().map(|mark| timeout(WAIT, span(mark))))).await;
         spans.into_iter().flatten().flatten().collect()
+    }
+}
+
+/// The tables of which a backup is a base.
+pub(crate) fn spans_in(backup: &BackupReader<impl Read>) -> BTreeMap<String, Span> {
+    let mut spans = backup.coverage().spans.clone();
+    spans.retain(|table, _| backup.header().meta.tables.contains(table));
+    spans
+}
+
+impl Backups {
+    /// The readable bases of a series on this node.
+    pub(crate) async fn bases_of(self: &Arc<Self>, series: &str) -> Result<Vec<Base>, BackupError> {
+        let (own, mut files) = (self.clone(), self.own_files().await?);
+        files.retain(|file| file.kind != Kind::Segment && file.series == series);
+        offload(self.runtime(), async move || {
+            let read = |name: &str| own.directory_for(name)?.read(name).map(|backup| spans_in(&backup));
+            let bases =
+                files.iter().map(|file| Some(Base { time_ms: file.time_ms, spans: read(&file.name).ok()? }));
+            Ok(bases.flatten().collect())
+        })
+        .await
     }
 }

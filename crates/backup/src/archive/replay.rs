@@ -1,18 +1,20 @@
 //! Rebuilds tables as of a stamp from bases and segments. It needs memory for the rows that have changed since the bases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use mnemon_table::history::{Row, Stamp, time_text};
 
-use super::Span;
 use super::files::{File, Kind};
 use super::rounds::changes_in;
-use super::running::CLOCK_MARGIN_MS;
-use crate::coverage::Coverage;
+use super::{Span, Tracks, spans_in};
+use crate::coverage::Scope;
 use crate::error::BackupError;
+use crate::names;
+use crate::peers::OtherNode;
 use crate::reader::{BackupReader, Part};
 use crate::service::Backups;
 use crate::writer::BackupWriter;
@@ -24,8 +26,18 @@ const CONCURRENT_FETCHES: usize = 8;
 pub(crate) struct Archive<'b> {
     backups: &'b Arc<Backups>,
     files: Vec<File>,
-    /// For each table, the first and last stamp of each period, with its series.
-    periods: BTreeMap<String, Vec<(Stamp, Stamp, String)>>,
+    sources: Vec<Source>,
+    /// Why some periods may be missing.
+    pub(crate) failure: Option<BackupError>,
+}
+
+/// A period in which a series has a table.
+struct Source {
+    table: String,
+    series: String,
+    /// The end of the period's first base, whose file may have been removed since.
+    based_at: Stamp,
+    stamps: RangeInclusive<Stamp>,
 }
 
 /// A table between its base and the wanted stamp.
@@ -37,39 +49,72 @@ pub(crate) struct Replay {
     changed: BTreeMap<Vec<u8>, Option<Row>>,
 }
 
+impl Replay {
+    /// The cluster or node whose archive has the table.
+    pub(crate) fn series(&self) -> &str {
+        &self.base.series
+    }
+}
+
 impl<'b> Archive<'b> {
-    /// Lists the files, and reads the newest header of each series.
+    /// Lists the files, and reads the periods of each series. It leaves out the local tables of the other members, and
+    /// takes from other nodes and clusters only the time before its own periods.
     pub(crate) async fn open(backups: &'b Arc<Backups>) -> Result<Self, BackupError> {
-        let mut archive = Self { backups, files: backups.all_files().await?, periods: BTreeMap::new() };
-        let segments = archive.files.iter().filter(|file| file.kind == Kind::Segment);
-        let newest = BTreeMap::from_iter(segments.map(|file| (file.series.clone(), file.clone())));
-        for (series, file) in newest {
-            for (table, track) in &archive.read(&file).await?.coverage().tracks {
-                let periods = track.periods().map(|(first, last)| (first, last, series.clone()));
-                archive.periods.entry(table.clone()).or_default().extend(periods);
+        let offsite = backups.offsite_files().await;
+        let mut failure = offsite.as_ref().err().cloned();
+        let files = backups.all_files(offsite.unwrap_or_default()).await?;
+        let others =
+            Vec::from_iter(OtherNode::all(backups.catalog()).iter().map(|node| names::plain(&node.name)));
+        let mut all = BTreeSet::from_iter(files.iter().map(|file| &file.series));
+        all.retain(|series| others.iter().all(|other| other != names::node_in(series)));
+        let mut sources = Vec::new();
+        for series in all {
+            let tracks = backups.newest_tracks(&files, series).await;
+            let Tracks { tables, since } = tracks.map_err(|cause| failure = Some(cause)).unwrap_or_default();
+            for (table, track) in tables {
+                sources.extend(track.periods().map(|(based_at, last)| Source {
+                    table: table.clone(),
+                    series: series.clone(),
+                    based_at,
+                    stamps: based_at.max(since)..=last,
+                }));
             }
         }
-        Ok(archive)
+        let own = [Scope::Node, Scope::Cluster].map(|scope| backups.archive_series(scope).name);
+        let is_own = |source: &Source| own.contains(&source.series);
+        if let Some(began) = sources.iter().filter(|of| is_own(of)).map(|source| source.based_at).min() {
+            for Source { stamps, .. } in sources.iter_mut().filter(|of| !is_own(of)) {
+                *stamps = *stamps.start()..=*stamps.end().min(&Stamp(began.0.saturating_sub(1)));
+            }
+        }
+        sources.retain(|source| !source.stamps.is_empty());
+        Ok(Self { backups, files, sources, failure })
     }
 
     /// The ranges of stamps that the archive has of each table.
     pub(crate) fn periods(&self) -> impl Iterator<Item = (&str, Stamp, Stamp)> {
-        self.periods
+        self.sources
             .iter()
-            .flat_map(|(table, all)| all.iter().map(|(first, last, _)| (table.as_str(), *first, *last)))
+            .map(|source| (source.table.as_str(), *source.stamps.start(), *source.stamps.end()))
     }
 
-    async fn read(&self, file: &File) -> Result<BackupReader<impl Read + use<>>, BackupError> {
-        self.backups.fetch_file(file).await?;
-        self.backups.directory_for(&file.name)?.read(&file.name)
-    }
-
-    /// The series that has a table at a stamp, preferably this cluster's.
-    fn series_of(&self, table: &str, stamp: Stamp) -> Option<&str> {
-        let own = self.backups.archive_series();
-        let periods =
-            self.periods.get(table)?.iter().filter(|(first, last, _)| (*first..=*last).contains(&stamp));
-        periods.max_by_key(|(first, _, series)| (*series == own, *first)).map(|(.., series)| series.as_str())
+    /// The period that has a table at a stamp. Among several series, it prefers that of a node with this one's name.
+    fn source_of(&self, table: &str, stamp: Stamp) -> Result<&Source, BackupError> {
+        let mut found =
+            Vec::from_iter(self.sources.iter().filter(|of| of.table == table && of.stamps.contains(&stamp)));
+        let is_namesake =
+            |source: &&Source| names::node_in(&source.series) == names::plain(&self.backups.node);
+        if found.iter().any(is_namesake) {
+            found.retain(is_namesake);
+        }
+        found.dedup_by_key(|source| &source.series);
+        <[_; 1]>::try_from(found).map(|[source]| source).map_err(|found| {
+            BackupError::Unsupported(format!(
+                "table {table:?} is in the archives of {}; restore it on a node with the name of one, or move the \
+                 others' files away",
+                Vec::from_iter(found.iter().map(|source| source.series.as_str())).join(" and ")
+            ))
+        })
     }
 
     /// Collects the changes of some tables up to a stamp that their periods include.
@@ -79,11 +124,10 @@ impl<'b> Archive<'b> {
         stamp: Stamp,
     ) -> Result<BTreeMap<String, Replay>, BackupError> {
         let mut replays = self.find_bases(tables, stamp).await?;
-        let first_ms = replays.values().map(|replay| replay.base.time_ms).min().unwrap_or(u64::MAX);
+        let first_ms = replays.values().map(|replay| replay.span.after.time_ms()).min().unwrap_or(u64::MAX);
+        let series = BTreeSet::from_iter(replays.values().map(|replay| replay.base.series.clone()));
         let is_needed = |file: &&File| {
-            file.kind == Kind::Segment
-                && file.time_ms + CLOCK_MARGIN_MS >= first_ms
-                && tables.iter().any(|table| self.series_of(table, stamp) == Some(&file.series))
+            file.kind == Kind::Segment && file.time_ms >= first_ms && series.contains(&file.series)
         };
         let fetch = async |file| self.backups.fetch_file(file).await.map(|()| file);
         let mut segments =
@@ -96,7 +140,8 @@ impl<'b> Archive<'b> {
                     time_text(replay.span.after.time_ms())
                 )));
             };
-            apply_segment(self.read(file?).await?, &mut replays, stamp)?;
+            let file = file?;
+            apply_segment(self.backups.read_file(file).await?, &file.series, &mut replays, stamp)?;
         }
         Ok(replays)
     }
@@ -107,29 +152,35 @@ impl<'b> Archive<'b> {
         tables: &[String],
         stamp: Stamp,
     ) -> Result<BTreeMap<String, Replay>, BackupError> {
+        let mut wanted: Vec<_> =
+            tables.iter().map(|table| self.source_of(table, stamp)).collect::<Result<_, _>>()?;
         let mut found = BTreeMap::new();
-        let is_base =
-            |file: &&File| file.kind != Kind::Segment && file.time_ms <= stamp.time_ms() + CLOCK_MARGIN_MS;
-        let mut bases = self.files.iter().rev().filter(is_base);
-        while let Some(table) = tables.iter().find(|table| !found.contains_key(*table)) {
-            let Some(base) = bases.next() else {
-                return Err(BackupError::Unsupported(format!(
-                    "the backup of table {table:?} that precedes this time is missing; start the node that has taken \
-                     it, or choose a later time"
-                )));
-            };
-            let reader = self.read(base).await?;
-            let Coverage { spans, series, .. } = reader.coverage();
-            for (table, span) in spans.iter().filter(|(table, _)| tables.contains(table)) {
-                // Each period begins with a base, so the newest one is not followed by a gap.
-                let is_usable = span.until <= stamp && self.series_of(table, stamp) == Some(series);
-                if is_usable && reader.header().meta.tables.contains(table) {
-                    let replay = || Replay { base: base.clone(), span: *span, changed: BTreeMap::new() };
-                    found.entry(table.clone()).or_insert_with(replay);
+        for base in self
+            .files
+            .iter()
+            .rev()
+            .filter(|file| file.kind != Kind::Segment && file.time_ms <= stamp.time_ms())
+        {
+            if wanted.iter().all(|source| source.series != base.series) {
+                continue;
+            }
+            let spans = spans_in(&self.backups.read_file(base).await?);
+            for Source { table, based_at, .. } in wanted.iter().filter(|source| source.series == base.series)
+            {
+                if let Some(&span) = spans.get(table).filter(|span| (*based_at..=stamp).contains(&span.until))
+                {
+                    found
+                        .insert(table.clone(), Replay { base: base.clone(), span, changed: BTreeMap::new() });
                 }
             }
+            wanted.retain(|source| !found.contains_key(&source.table));
         }
-        Ok(found)
+        wanted.first().map_or(Ok(found), |Source { table, .. }| {
+            Err(BackupError::Unsupported(format!(
+                "the backup of table {table:?} that precedes this time is missing; start the node that has taken it, \
+                 or choose a later time"
+            )))
+        })
     }
 
     /// Writes a table with the rows of its base that are unchanged, and the others in their last form.
@@ -138,7 +189,7 @@ impl<'b> Archive<'b> {
         (table, replay): (&str, Replay),
         writer: &mut BackupWriter<impl Write>,
     ) -> Result<(), BackupError> {
-        let (mut base, mut is_inside) = (self.read(&replay.base).await?, false);
+        let (mut base, mut is_inside) = (self.backups.read_file(&replay.base).await?, false);
         while let Some(part) = base.next_part()? {
             match part {
                 Part::Table(backed) if base.label() == table => {
@@ -164,12 +215,14 @@ impl<'b> Archive<'b> {
 /// Applies a segment to the tables that it continues.
 fn apply_segment(
     mut segment: BackupReader<impl Read>,
+    series: &str,
     replays: &mut BTreeMap<String, Replay>,
     stamp: Stamp,
 ) -> Result<(), BackupError> {
     let tracks = segment.coverage().tracks.clone();
     let end_of = |table: &str, replay: &Replay| {
-        let Span { epoch, after, until } = tracks.get(table)?.span;
+        let Span { epoch, after, until } =
+            tracks.tables.get(table).filter(|_| replay.base.series == series)?.span;
         (epoch == replay.span.epoch && (after..until).contains(&replay.span.after))
             .then_some(until.min(stamp))
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_table::{Cut, TableError};
 
 use super::{Backups, OperationPermit, offload};
-use crate::archive::{Marks, Span};
+use crate::archive::{Marks, Span, spans_in};
 use crate::backup_directory::{Draft, file_name};
 use crate::coverage::{ALL_TABLES, Coverage, NewBackup, Scope};
 use crate::create::{Source, missing_from, open_snapshot, random_id, write_cut, write_snapshot};
@@ -96,15 +96,14 @@ impl Backups {
     pub(crate) async fn create_base(
         self: &Arc<Self>,
         name: &str,
+        scope: Scope,
         tables: Vec<String>,
     ) -> Result<BTreeMap<String, Span>, BackupError> {
         let (turn, name) = (self.begin("backup", name)?, name.to_owned());
-        let wanted = NewBackup { tables: Some(tables), allow_partial: true, ..NewBackup::default() };
+        let wanted = NewBackup { name: None, tables: Some(tables), scope, allow_partial: true };
         offload(&self.runtime, async move || {
-            let missing = turn.take(&name, &wanted, 0).await?.left_out;
-            let mut spans = turn.owner.directory_for(&name)?.read(&name)?.coverage().spans.clone();
-            spans.retain(|table, _| !missing.contains(table));
-            Ok(spans)
+            turn.take(&name, &wanted, 0).await?;
+            Ok(spans_in(&turn.owner.directory_for(&name)?.read(&name)?))
         })
         .await
     }
@@ -162,16 +161,11 @@ impl OperationPermit {
 
     /// Only a node that keeps the archive makes its backups usable as bases.
     async fn marks(&self, wanted: &NewBackup) -> Marks {
+        let series = self.owner.archive_series(wanted.scope);
         match self.owner.options.has_archive {
-            true => Marks::before(&self.owner.catalog, wanted.tables.as_deref()).await,
+            true => Marks::before(&self.owner.catalog, &series, wanted.tables.as_deref()).await,
             false => Marks::default(),
         }
-    }
-
-    async fn coverage(&self, scope: Scope, missing: &[String], marks: Marks) -> Coverage {
-        let spans = marks.after().await;
-        let series = if spans.is_empty() { String::new() } else { self.owner.archive_series() };
-        Coverage { scope, missing: missing.to_vec(), series, spans, ..Coverage::default() }
     }
 
     async fn write_node(
@@ -190,7 +184,7 @@ impl OperationPermit {
         check_complete(wanted, &missing)?;
         let reachable = moment.tables().iter().map(|table| table.schema.name().to_owned());
         let reachable: Vec<String> = reachable.filter(|name| !missing.contains(name)).collect();
-        let tables = (tables.or(Some(&reachable)), self.coverage(Scope::Node, &missing, marks).await);
+        let tables = (tables.or(Some(&reachable)), coverage(Scope::Node, &missing, marks).await);
         let (_, written) = write_snapshot(&source, tables, file, out, &self.progress)?;
         Ok(Contents { written, missing, clock: moment.clock(), created_ms: moment.time_ms() })
     }
@@ -225,7 +219,7 @@ impl OperationPermit {
         }
         let (missing, created_ms) = (missing_from(&cut), cut.time_ms);
         check_complete(wanted, &missing)?;
-        let coverage = self.coverage(Scope::Cluster, &missing, marks).await;
+        let coverage = coverage(Scope::Cluster, &missing, marks).await;
         let (_, written) = write_cut(
             (cut, coverage),
             (&self.owner.node, self.owner.catalog.limits()),
@@ -236,6 +230,10 @@ impl OperationPermit {
         .await?;
         Ok(Contents { written, missing, clock: 0, created_ms })
     }
+}
+
+async fn coverage(scope: Scope, missing: &[String], marks: Marks) -> Coverage {
+    Coverage { scope, missing: missing.to_vec(), spans: marks.after().await, ..Coverage::default() }
 }
 
 fn check_complete(wanted: &NewBackup, missing: &[String]) -> Result<(), BackupError> {

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod archive;
 mod damage;
 mod fixture;
 mod late;

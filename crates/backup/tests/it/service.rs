@@ -13,7 +13,7 @@ use mnemon_term::Term;
 
 use crate::{catalog, people, write};
 
-fn empty_directory(name: &str) -> PathBuf {
+pub(crate) fn empty_directory(name: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&directory));
     directory

@@ -108,10 +108,12 @@ pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
 fn format_past(past: &PastBackup, is_in_place: bool) -> String {
     let row = |of: &PastTable| {
         let changed = of.changed_keys.map_or("unknown".to_owned(), |keys| keys.to_string());
-        vec![of.name.clone(), changed, of.periods_text()]
+        let source =
+            of.archive.as_ref().map_or("its history".to_owned(), |series| format!("the archive of {series}"));
+        vec![of.name.clone(), source, changed, of.periods_text()]
     };
     let mut text = format!("the tables as of {}:\n", time_text(past.time_ms));
-    text += &table(&["table", "keys changed since", "available"], past.tables.iter().map(row));
+    text += &table(&["table", "from", "keys changed since", "available"], past.tables.iter().map(row));
     for of in &past.left_out {
         text += &format!("warning: {} is left as it is; its periods are {}\n", of.name, of.periods_text());
     }

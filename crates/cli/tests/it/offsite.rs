@@ -189,3 +189,35 @@ fn scheduled_backups_are_copied_to_s3_pruned_there_and_restored_from_there() {
     let denied = loaded(command("denied", "60").env("AWS_SECRET_ACCESS_KEY", "wrong"));
     wait_until(|| done(&denied, &["ctl", "alarms"]).contains("the object store failed"));
 }
+
+#[test]
+#[ignore = "needs SeaweedFS and a binary with the feature `s3`: `just all` runs it"]
+fn a_new_cluster_restores_a_moment_from_the_archive_in_s3() {
+    let directory = directory_with_key("offsite-archive");
+    let (_server, address) = start_seaweedfs(&directory);
+    let start = |name| {
+        let node = loaded(node_with_bucket(&directory, &address, name, "1d").arg("--archive"));
+        wait_until(|| crate::cluster::is_ready(&node));
+        node
+    };
+    let (old, new, tables) = (start("old"), start("new"), ["all", "local"]);
+    let mut client = old.connect();
+    tables.iter().for_each(|table| client.ask(&format!("T.CREATE {table} COPIES {table}"), "+OK\r\n"));
+    wait_until(|| crate::history::archived(&directory.join("old/backups/archive"), "base") >= tables.len());
+    tables.iter().for_each(|table| client.ask(&format!("T.WRITE {table} [1,1]"), "+OK\r\n"));
+    let versions = done(&old, &["ctl", "versions", "local", "1"]);
+    let moment = versions.lines().last().and_then(|line| line.split(' ').next()).unwrap();
+    wait_until(|| {
+        finished(
+            binary()
+                .args(["ctl", "restore", "--at", moment, "--tables", "all,local", "--dry-run"])
+                .env("MNEMON_CONNECT_HTTP", new.http()),
+        )
+        .status
+        .success()
+    });
+    old.stop();
+
+    done(&new, &["ctl", "restore", "--at", moment]);
+    tables.iter().for_each(|table| new.connect().ask(&format!("T.DELETEOBJECT {table} [1,1]"), ":1\r\n"));
+}
