@@ -51,6 +51,7 @@ impl Scenario {
             billing: None,
             has_workers: false,
             shares_databases: false,
+            has_archive: false,
             think_ms: 1,
             burst_ms: 0,
             initial_rows: 0,

@@ -2,6 +2,7 @@
 //! parent directory, and `scripts/scale.rs` checks the idle traffic.
 
 pub(crate) mod alarms;
+pub(crate) mod archive;
 pub(crate) mod availability;
 pub(crate) mod backups;
 pub(crate) mod balances;
@@ -100,6 +101,8 @@ pub enum Invariant {
     /// A feed has each change once and in order on all replicas, or reports a loss that has a cause. No change appears at a
     /// closed stamp, and a consumer counts each once.
     Feeds,
+    /// The archive shows each table as its history does, and is current unless its alarm is raised.
+    Archive,
     /// Durable servers apply each call, message and timer once and in order, and perform each effect at least once.
     Servers,
 }

@@ -118,6 +118,7 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         .replace_after(Duration::from_secs(settings.replace_after_s))
         // Simulated time stands still while a task polls.
         .busy_poll(Duration::ZERO)
+        .archive(settings.has_archive)
         .load_in_background(true);
     let builder = if settings.shares_databases { builder } else { builder.default_copies(Placement::Local) };
     let builder = match settings.max_message_bytes {

@@ -21,7 +21,7 @@ use crate::invariants::availability::check_routed;
 use crate::kinds::define_kinds;
 use crate::machine;
 use crate::scenario::{Copies, Placement, Storage, TableSpec};
-use crate::timeline::note;
+use crate::timeline::{self, Moment, note};
 pub use settings::Setting;
 
 /// How long the operator waits for the reply to a command.
@@ -118,13 +118,18 @@ fn skipped(reason: &str) -> Done {
 
 impl Operation {
     /// Whether a table may begin another history without losing rows.
-    pub(crate) fn may_end_history(&self) -> bool {
-        use {NodeOperation as Nodes, TableOperation as Table};
-        matches!(
-            self,
-            Self::Table(_, Table::Recreate(_) | Table::Transform | Table::Restore { .. })
-                | Self::Nodes(Nodes::Recover | Nodes::RestoreAll)
-        )
+    fn may_end_history_of(&self, table: &str) -> bool {
+        use TableOperation::{Recreate, Restore, Transform};
+        match self {
+            Self::Table(name, Recreate(_) | Transform | Restore { .. }) => name == table,
+            _ => matches!(self, Self::Nodes(NodeOperation::Recover | NodeOperation::RestoreAll)),
+        }
+    }
+
+    /// Whether a machine's files may no longer be part of the cluster afterwards.
+    pub(crate) fn removes_a_disk(&self) -> bool {
+        self.needs_calm()
+            || matches!(self, Self::Nodes(NodeOperation::Leave | NodeOperation::DetachedLeave { .. }))
     }
 
     /// The names of all kinds of operation.
@@ -204,6 +209,19 @@ impl Operation {
 
     /// Runs the operation through the node of machine `via`.
     pub(crate) async fn run(&self, cluster: &Rc<Cluster>, via: usize) -> Done {
+        let tables =
+            Vec::from_iter(cluster.tables.iter().filter(|table| self.may_end_history_of(&table.name)));
+        tables.iter().for_each(|table| table.history_ends.borrow_mut().push(Moment::NEVER));
+        let done = self.perform(cluster, via).await;
+        for table in tables.iter().filter(|_| !done.as_ref().is_err_and(Failure::is_unknown)) {
+            let mut ends = table.history_ends.borrow_mut();
+            *ends.iter_mut().rfind(|end| **end == Moment::NEVER).expect("it was added above") =
+                timeline::now();
+        }
+        done
+    }
+
+    async fn perform(&self, cluster: &Rc<Cluster>, via: usize) -> Done {
         match self {
             Self::Table(name, operation) => {
                 let Some(table) = cluster.tables.iter().find(|table| table.name == *name) else {

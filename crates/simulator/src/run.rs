@@ -260,8 +260,13 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
 async fn run_workloads(cluster: &Rc<Cluster>) {
     let nodes = 0..cluster.nodes.len();
     create_tables(cluster).await;
+    let has_archive = cluster.scenario.settings.has_archive;
+    if has_archive {
+        sleep(invariants::archive::COVERS_WITHIN).await;
+    }
 
     note("run", "the clients start");
+    let began_ms = timeline::now().ms;
     let (is_over, received) = (Rc::new(Cell::new(false)), Rc::new(RefCell::default()));
     let (mut clients, mut subscribers) = (JoinSet::new(), JoinSet::new());
     let has_subscribers = |table: usize| {
@@ -312,6 +317,9 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
         }
     }
     subscribers.shutdown().await;
+    if has_archive {
+        invariants::archive::check(cluster, began_ms).await;
+    }
     invariants::check_history(cluster);
     events::check(cluster, &received.borrow());
     leftovers::check(cluster).await;

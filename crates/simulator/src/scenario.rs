@@ -73,6 +73,9 @@ pub struct Settings {
     /// start local.
     #[serde(default)]
     pub shares_databases: bool,
+    /// Whether the nodes keep the archive.
+    #[serde(default)]
+    pub has_archive: bool,
     /// Whether durable servers keep no replies, which their checks must notice.
     #[serde(default)]
     pub skips_deduplication: bool,

@@ -35,6 +35,8 @@ pub(crate) struct Table {
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) resets: RefCell<Vec<Reset>>,
     pub(crate) eras: RefCell<Vec<Era>>,
+    /// The ends of the operations that may have begun another history. `NEVER` if the outcome is unknown.
+    pub(crate) history_ends: RefCell<Vec<Moment>>,
 }
 
 /// A reset that took effect at some time between two moments.
@@ -83,6 +85,7 @@ impl Table {
             was_unordered: Cell::new(placement.is_eventual || placement.partitions.is_some()),
             turn: tokio::sync::Mutex::default(),
             resets: RefCell::default(),
+            history_ends: RefCell::default(),
             eras: RefCell::new(vec![Era { until: Moment::NEVER, is_eventual: placement.is_eventual }]),
             placements: RefCell::new(vec![placement]),
         }
@@ -129,6 +132,12 @@ impl Table {
 
     pub(crate) fn is_eventual(&self) -> bool {
         self.placement().is_eventual
+    }
+
+    /// Whether a cursor from this moment may have become invalid. A clear is not enough for that.
+    pub(crate) fn may_lose_history_since(&self, since: Moment) -> bool {
+        let is_loss = |reset: &Reset| !matches!(reset.effect, Effect::Removed);
+        self.history_ends.borrow().iter().any(|end| *end >= since) || self.resets.borrow().iter().any(is_loss)
     }
 
     /// Records a reset, and starts a new era.

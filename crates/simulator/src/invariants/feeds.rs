@@ -29,7 +29,7 @@ impl Default for Replica {
 }
 
 /// Compares rows without their versions, which a move changes.
-fn is_same(one: Option<&Row>, other: Option<&Row>) -> bool {
+pub(super) fn is_same(one: Option<&Row>, other: Option<&Row>) -> bool {
     let contents = |row: &Row| {
         (row.key().to_vec(), row.expires_at(), row.as_bytes().map(<[u8]>::to_vec), row.to_collection())
     };

@@ -117,6 +117,16 @@ async fn repeat_restore(cluster: &Cluster, table: &Table, via: usize, path: &str
 
 /// Starts a background job and waits until it has ended.
 pub(crate) async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
+    job_result(cluster, via, path, body).await.map(drop)
+}
+
+/// Like [`job`], and returns its result.
+pub(crate) async fn job_result(
+    cluster: &Cluster,
+    via: usize,
+    path: &str,
+    body: &Value,
+) -> Result<Value, Failure> {
     let work = async {
         let started_ms = cluster.nodes[via].started_ms.get();
         let mut job = loop {
@@ -134,7 +144,7 @@ pub(crate) async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value)
                 Err(Failure::unanswered("the node restarted"))
             }
             Some(code) => Err(Failure::new(code, &job["message"])),
-            None => Ok(()),
+            None => Ok(job["result"].clone()),
         }
     };
     noted(cluster, via, &format!("POST {path} {body}"), work).await

@@ -34,6 +34,9 @@ impl Scenario {
         scenario.settings.shares_databases = seed % 2 == 1
             && !scenario.settings.start_on_old_version
             && !scenario.tables.iter().any(is_local_database);
+        scenario.settings.has_archive = scenario.workloads.contains(&Workload::History)
+            && seed % 13 < 4
+            && !scenario.settings.start_on_old_version;
         // Each piece takes a round trip, so the initial rows get only two each, and a new node must get them in time.
         let Settings { initial_rows, row_bytes, max_latency_ms, .. } = scenario.settings;
         let pieces = if row_bytes > 100 { 2 * initial_rows * scenario.tables.len() } else { 0 };
@@ -248,6 +251,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         group_slots: random.pick(&[None, Some(1), Some(1)]),
         has_workers: false,
         shares_databases: false,
+        has_archive: false,
         skips_deduplication: false,
         separates_stock: false,
         billing: None,

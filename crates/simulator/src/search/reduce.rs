@@ -58,6 +58,7 @@ fn smaller(scenario: &Scenario) -> Vec<Scenario> {
     add(&|to| to.settings.group_slots = None);
     add(&|to| to.settings.has_workers = false);
     add(&|to| to.settings.shares_databases = false);
+    add(&|to| to.settings.has_archive = false);
     add(&|to| to.settings.start_on_old_version = false);
     all
 }

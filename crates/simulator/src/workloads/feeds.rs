@@ -30,6 +30,8 @@ pub(crate) struct Reader {
     table: usize,
     random: Random,
     replica: Replica,
+    /// When the last request began whose cursor was valid.
+    valid_at: Moment,
     /// The cursor at which the consumer was created.
     consumer_start: Option<Cursor>,
 }
@@ -42,7 +44,8 @@ fn count_key(table: &Table) -> Term {
 impl Reader {
     pub(crate) fn new(cluster: &Rc<Cluster>, table: usize) -> Self {
         let random = Random::from_state(cluster.scenario.seed ^ (cluster.history.new_value() << 32));
-        Self { cluster: cluster.clone(), table, random, replica: Replica::default(), consumer_start: None }
+        let (replica, valid_at, consumer_start) = Default::default();
+        Self { cluster: cluster.clone(), table, random, replica, valid_at, consumer_start }
     }
 
     /// Reads until `is_over` is set.
@@ -98,8 +101,10 @@ impl Reader {
 
     /// Reads the next batch, and returns whether it was empty.
     async fn follow(&mut self) -> Option<bool> {
+        let start = timeline::now();
         match self.read(self.replica.cursor.clone()).await? {
             Ok(batch) => {
+                self.valid_at = start;
                 let (is_empty, applied) = (batch.is_empty(), self.replica.apply(batch));
                 self.require(applied);
                 return Some(is_empty);
@@ -112,7 +117,9 @@ impl Reader {
             }
             Err(lost @ TableError::HistoryLost { .. }) => {
                 self.require(
-                    self.may_lose_history().then_some(()).ok_or_else(|| format!("without a cause: {lost}")),
+                    self.may_lose_history(self.valid_at)
+                        .then_some(())
+                        .ok_or_else(|| format!("without a cause: {lost}")),
                 );
                 timeline::reach("a feed has lost its history".to_owned());
                 self.replica = Replica::default();
@@ -122,10 +129,8 @@ impl Reader {
         None
     }
 
-    /// Whether the run has an event after which a history begins again. A recovery affects all tables of a group.
-    fn may_lose_history(&self) -> bool {
-        self.cluster.tables.iter().any(|table| table.era() > 0)
-            || self.cluster.scenario.operations.iter().any(|planned| planned.operation.may_end_history())
+    fn may_lose_history(&self, since: Moment) -> bool {
+        self.cluster.tables[self.table].may_lose_history_since(since)
     }
 
     async fn read_again(&mut self) -> Option<()> {
@@ -162,7 +167,7 @@ impl Reader {
                 let table = catalog.open(name).await?;
                 let (mut past, mut balances) = (PastRows::open(&table, stamp).await?, Vec::new());
                 while let Some(rows) = past.next_rows().await? {
-                    balances.extend(rows.iter().filter_map(|row| balance(&table, index, row)));
+                    balances.extend(rows.iter().filter_map(|row| balance(table.is_database(), index, row)));
                 }
                 all.insert(index, balances);
             }
@@ -188,7 +193,7 @@ impl Reader {
         let consume = async move |catalog: Arc<Catalog>, table: Arc<Table>| {
             let consumer = Consumer::named(&catalog, &table.name(), CONSUMER, Keeping::Shared).await?;
             let batch = history::read(&table, &consumer.position(&table, &start).await?, 1_000).await?;
-            let (counts, key) = (SystemTable::CONSUMERS.open(&catalog).await?, count_key(&table));
+            let (counts, key) = (catalog.system_table(SystemTable::CONSUMERS).await?, count_key(&table));
             let count = async |transaction: mnemon_table::Transaction| {
                 transaction.update_counter(&counts, &key, 1, batch.changes.len() as i64).await?;
                 consumer.acknowledge(&transaction, &batch.from, &batch.cursor).await
@@ -205,10 +210,14 @@ impl Reader {
         if self.drain().await.and(fresh.drain().await).is_some() && self.follow().await == Some(true) {
             self.require(self.replica.compare_rows(&fresh.replica));
         }
-        let Some(start) = self.consumer_start.clone().filter(|_| !self.may_lose_history()) else { return };
+        let Some(start) = self.consumer_start.clone().filter(|_| !self.may_lose_history(Moment::default()))
+        else {
+            return;
+        };
         let counts = async move |catalog: Arc<Catalog>, table: Arc<Table>| {
             let consumer = Consumer::named(&catalog, &table.name(), CONSUMER, Keeping::Shared).await?;
-            let counted = SystemTable::CONSUMERS.open(&catalog).await?.read(&count_key(&table)).await?;
+            let counted =
+                catalog.system_table(SystemTable::CONSUMERS).await?.read(&count_key(&table)).await?;
             let counted = counted.and_then(|object| object.record().get(1)?.as_int()).unwrap_or(0);
             let (position, end) =
                 (consumer.position(&table, &start).await?, Period::current(&table).await?.newest);
@@ -250,9 +259,9 @@ async fn count_after(table: &Table, mut cursor: Cursor, end: Stamp) -> Result<i6
 }
 
 /// The bank, number and balance of an account's row.
-fn balance(table: &Table, index: usize, row: &Row) -> Option<(Bank, usize, i64)> {
+pub(crate) fn balance(is_database: bool, index: usize, row: &Row) -> Option<(Bank, usize, i64)> {
     let body = row.as_bytes()?;
-    let (key, balance) = if table.is_database() {
+    let (key, balance) = if is_database {
         (row.key(), str::from_utf8(body).ok()?.parse().ok()?)
     } else {
         let TermRef::Binary(key) = RecordRef::trusted(body).get(0)? else { return None };
