@@ -124,6 +124,20 @@ pub const ALL: &[Limitation] = &[
         features: &[(Tables, "Unique indexes"), (Rust, "Unique indexes")],
     },
     Limitation {
+        title: "No order of changes",
+        reason: "The replicas of an eventual table apply its writes in different orders, so it cannot keep a\n\
+                 [history](../how-to/history.md). Use a strong table, or subscribe to its events.",
+        placements: EVENTUAL,
+        is_on_all_nodes: true,
+        errors: UNSUPPORTED,
+        features: &[
+            (Redis, "`T.HISTORY`, `T.FEED` and `T.VERSIONS`"),
+            (Tables, "`T.HISTORY`, `T.FEED` and `T.VERSIONS`"),
+            (Rust, "`feed`, `versions` and `watch`"),
+            (Erlang, "`feed`"),
+        ],
+    },
+    Limitation {
         title: "No merge rule",
         reason: "Eventual databases cannot hold lists, sorted sets, streams or expiring hash fields, because\n\
                  concurrent changes to them cannot be merged.",

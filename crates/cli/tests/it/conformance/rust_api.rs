@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use mnemon::history::{Cursor, History, Update};
 use mnemon::{Error, Event, Load, OnDifference, Table};
 use mnemon_testkit::conformance::{Deviation, FrontEnd};
 use serde::{Deserialize, Serialize};
@@ -117,6 +118,7 @@ pub(super) fn features() -> Vec<Feature> {
             same(table.fetch(&4, load).await?, row(4, "Eve", 40))?;
             same(table.read(&4).await?, Some(row(4, "Eve", 40)))
         }),
+        Feature { alters_table: true, ..feature("`feed`, `versions` and `watch`", history) },
         Feature { alters_table: true, ..feature("`add_index`", index) },
         Feature { alters_table: true, ..feature("`open_or_create` with new fields", new_fields) },
         Feature {
@@ -128,6 +130,17 @@ pub(super) fn features() -> Vec<Feature> {
         Feature { alters_table: true, ..feature("Unique indexes", unique_index) },
         Feature { alters_table: true, ..feature("`OnDifference::Apply` with new bounds", new_bounds) },
     ]
+}
+
+async fn history(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    site.node.set_history(site.table, History::default()).await?;
+    let (mut feed, mut large) =
+        (table.feed(Cursor::now()).await?, table.find().filter(Row::N.gt(30)).watch().await?);
+    same(large.next().await?, Update::Records(Vec::new()))?;
+    table.write(&row(2, "Bob", 40)).await?;
+    same(&feed.next().await?.changes[0].new[..], &[row(2, "Bob", 40)])?;
+    same(&table.versions(&2).await?[0].old[..], &[row(2, "Bob", 20)])?;
+    same(large.next().await?, Update::Entered(row(2, "Bob", 40)))
 }
 
 async fn queries(_: &Site<'_>, table: &Table<Row>) -> Checked {
