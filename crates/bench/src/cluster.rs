@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 mod etcd;
 mod failover;
+pub(crate) mod history;
 mod nodes;
 pub(crate) mod partitioned;
 pub(crate) mod programs;

@@ -99,6 +99,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
             Bench::Transfers,
             Bench::Partitioned,
             Bench::Changes,
+            Bench::History,
             Bench::Shared,
         ]
         .into_iter()
@@ -123,42 +124,57 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
             {
                 report.failed("backup", "all", &error)?;
             }
-            if options.wants(Bench::Cluster)
-                && let Err(error) = cluster::run(options, &mut report, &mnemon, &peers.redis, &peers.erlang)
-            {
-                report.failed("cluster", "all", &error)?;
-            }
-            if options.wants(Bench::ClusterRam)
-                && let Err(error) = cluster::commits_in_ram(options, &mut report, &mnemon, &peers.erlang)
-            {
-                report.failed("cluster-ram", "all", &error)?;
-            }
-            if options.wants(Bench::Transfers)
-                && let Err(error) = cluster::transfers(options, &mut report, &mnemon, &peers.erlang)
-            {
-                report.failed("transfers", "all", &error)?;
-            }
-            if options.wants(Bench::Partitioned)
-                && let Err(error) = cluster::partitioned::run(options, &mut report, &mnemon, &peers.redis)
-            {
-                report.failed("partitioned", "all", &error)?;
-            }
-            if options.wants(Bench::Changes)
-                && let Err(error) = cluster::changes::run(options, &mut report, &mnemon)
-            {
-                report.failed("changes", "all", &error)?;
-            }
-            if options.wants(Bench::Shared)
-                && let Err(error) = cluster::shared::run(options, &mut report, &mnemon)
-            {
-                report.failed("shared", "all", &error)?;
-            }
+            measure_clusters(options, &mut report, &peers, &mnemon)?;
         }
         Some(Err(error)) => report.failed("server", "start", &error)?,
         None => {}
     }
     measure_in_process(options, &mut report, &peers)?;
     report.finish()
+}
+
+fn measure_clusters(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    peers: &Peers,
+    mnemon: &Launch,
+) -> Result<(), Error> {
+    if options.wants(Bench::Cluster)
+        && let Err(error) = cluster::run(options, report, mnemon, &peers.redis, &peers.erlang)
+    {
+        report.failed("cluster", "all", &error)?;
+    }
+    if options.wants(Bench::ClusterRam)
+        && let Err(error) = cluster::commits_in_ram(options, report, mnemon, &peers.erlang)
+    {
+        report.failed("cluster-ram", "all", &error)?;
+    }
+    if options.wants(Bench::Transfers)
+        && let Err(error) = cluster::transfers(options, report, mnemon, &peers.erlang)
+    {
+        report.failed("transfers", "all", &error)?;
+    }
+    if options.wants(Bench::Partitioned)
+        && let Err(error) = cluster::partitioned::run(options, report, mnemon, &peers.redis)
+    {
+        report.failed("partitioned", "all", &error)?;
+    }
+    if options.wants(Bench::Changes)
+        && let Err(error) = cluster::changes::run(options, report, mnemon)
+    {
+        report.failed("changes", "all", &error)?;
+    }
+    if options.wants(Bench::History)
+        && let Err(error) = cluster::history::run(options, report, mnemon)
+    {
+        report.failed("history", "all", &error)?;
+    }
+    if options.wants(Bench::Shared)
+        && let Err(error) = cluster::shared::run(options, report, mnemon)
+    {
+        report.failed("shared", "all", &error)?;
+    }
+    Ok(())
 }
 
 fn measure_in_process(

@@ -88,6 +88,8 @@ pub(crate) enum Bench {
     Partitioned,
     /// Creating a partitioned table on 3 and 12 nodes, and the longest write while a node joins
     Changes,
+    /// SET with and without history on three nodes, and the delay and speed of a feed
+    History,
     /// A cache, sessions and a queue beside joins over 2 GiB on disk. Takes a quarter of an hour, and runs only on request
     Shared,
     /// Cached fetches from a slow HTTP service, compared with moka

@@ -72,7 +72,10 @@ impl Trio {
     }
 
     /// Starts three Mnemon nodes as one cluster. `flags` is called once per node for additional arguments.
-    fn form(launch: &Launch, flags: impl FnMut() -> Result<Vec<String>, Error>) -> Result<Self, Error> {
+    pub(super) fn form(
+        launch: &Launch,
+        flags: impl FnMut() -> Result<Vec<String>, Error>,
+    ) -> Result<Self, Error> {
         Ok(Self { nodes: Nodes::start(launch, 3, flags)?.servers })
     }
 
