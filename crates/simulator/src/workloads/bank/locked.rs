@@ -37,11 +37,10 @@ impl TableClient {
             let postings: Vec<Posting> = transfer.iter().map(posting).collect();
             for attempt in 0..ATTEMPTS {
                 let owner = lock_owner(&Term::tuple([Term::Int(age), Term::Int(attempt)]));
-                let lock = |(table, key, _): &Posting| {
-                    ExplicitLock::new(table, (!locks_tables).then_some(key), true)
+                let locks = place_locks(&postings, locks_tables);
+                let Err(cause) = run(&catalog, &owner, &locks, (&postings, locks_tables)).await else {
+                    return Ok(true);
                 };
-                let locks = Vec::from_iter(postings.iter().map(lock));
-                let Err(cause) = run(&catalog, &owner, &locks, &postings).await else { return Ok(true) };
                 drop(catalog.unlock(&owner, &locks).await);
                 if !matches!(cause, TableError::Locked | TableError::Conflict | TableError::Transforming(_)) {
                     return Err(cause);
@@ -58,11 +57,19 @@ impl TableClient {
     }
 }
 
+/// The locks in the tables' current layouts.
+fn place_locks(postings: &[Posting], locks_tables: bool) -> Vec<ExplicitLock> {
+    postings
+        .iter()
+        .map(|(table, key, _)| ExplicitLock::new(table, (!locks_tables).then_some(key), true))
+        .collect()
+}
+
 async fn run(
     catalog: &Catalog,
     owner: &Owner,
     locks: &[ExplicitLock],
-    postings: &[Posting],
+    (postings, locks_tables): (&[Posting], bool),
 ) -> Result<(), TableError> {
     for (taken, lock) in locks.iter().enumerate() {
         loop {
@@ -90,7 +97,8 @@ async fn run(
         }
         transaction.report_locks(Some(HeldLocks {
             owner: owner.clone(),
-            locks: locks.to_vec(),
+            // Like the Erlang module, each attempt finds their places again.
+            locks: place_locks(postings, locks_tables),
             releases: true,
         }));
         Ok(())
