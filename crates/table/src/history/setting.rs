@@ -43,9 +43,15 @@ pub fn has_setting(table: &TableVersion) -> bool {
     setting_of(table, Schema::history).is_some()
 }
 
-/// The number of a table's setting and the limits of each of so many partitions, if it keeps history.
-pub(crate) fn share_of_setting(schema: &Schema, partitions: usize) -> Option<(u64, HistoryLimits)> {
-    let HistorySetting { number, limits } = schema.history()?;
+/// The number of a table's setting and the limits of each of so many partitions, if it keeps history. The handle may lag
+/// behind `schema`, but the schema of a database's partition has no current setting.
+pub(crate) fn share_of_setting(
+    table: &TableVersion,
+    schema: &Schema,
+    partitions: usize,
+) -> Option<(u64, HistoryLimits)> {
+    let known = schema.history().into_iter().chain(setting_of(table, Schema::history));
+    let HistorySetting { number, limits } = known.max_by_key(|setting| setting.number)?;
     Some((number, share(limits?, partitions)))
 }
 

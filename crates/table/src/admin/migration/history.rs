@@ -39,7 +39,7 @@ impl HistoryCopy {
         (source, schema): (&Table, &Schema),
         target: &Target<'_>,
     ) -> Result<Option<Self>, TableError> {
-        let Some((setting, limits)) = history::share_of_setting(schema, target.parts()) else {
+        let Some((setting, limits)) = history::share_of_setting(source, schema, target.parts()) else {
             return Ok(None);
         };
         let part = async |to: Destination| {
