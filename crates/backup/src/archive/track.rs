@@ -41,7 +41,7 @@ pub(super) struct Track {
 /// The state of one series.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tracks {
-    /// The tracks by table name, including those of dropped tables.
+    /// Each table's track, by name. A dropped table keeps its track until it is pruned.
     pub(super) tables: BTreeMap<String, Track>,
     /// The files for earlier stamps have been removed.
     pub(super) since: Stamp,

@@ -43,8 +43,8 @@ pub fn has_setting(table: &TableVersion) -> bool {
     setting_of(table, Schema::history).is_some()
 }
 
-/// The number of a table's setting and the limits of each of so many partitions, if it keeps history. The handle may lag
-/// behind `schema`, but the schema of a database's partition has no current setting.
+/// Returns the setting's number and the limits per partition, if the table keeps history. Uses the newer of two
+/// settings, because the handle may be outdated, and the schema of a database's partition lacks the setting.
 pub(crate) fn share_of_setting(
     table: &TableVersion,
     schema: &Schema,
