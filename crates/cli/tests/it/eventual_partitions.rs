@@ -145,6 +145,9 @@ fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_
         wait_until(|| ask::<usize>(client, &["SCARD", "{b}tags"]).unwrap() == 2);
         wait_for(client, &["GET", "{b}old"], "1");
     }
+    // A node is not replaced while it may have the only rows of the other partition.
+    let target = cluster.node(0).http();
+    wait_until(|| finished(binary().args(["check", "quorum", "--connect", &target])).status.success());
     cluster.cut(1, &[0, 2], false);
     ask::<()>(&mut clients[1], &["SADD", "{b}tags", "alone"]).unwrap();
     ask::<()>(&mut clients[1], &["INCRBY", "{b}count", "2"]).unwrap();
