@@ -17,7 +17,7 @@ use crate::timing::Timing;
 /// How long attempts must have been failing before they are reported.
 const REPORT_AFTER: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(32);
-/// The longest pause after an attempt that has sent no rows.
+/// The longest pause after an attempt that has sent no rows, or that a link has interrupted early.
 const MAX_CHEAP_PAUSE: Duration = Duration::from_secs(4);
 /// A member is too slow if it lags by more than this, and by more entries than this long ago.
 const LAG_PERIOD: Duration = Duration::from_secs(30);
@@ -158,10 +158,15 @@ impl CatchUps {
 
     /// Records a failed transfer. The pause doubles, and from the second failure on is at least as long as the attempt.
     pub(crate) fn fail(&mut self, member: MemberId, obstacle: Obstacle, tick: u64) {
-        let is_cheap = matches!(obstacle, Obstacle::Shortage(Shortage::Space(Some(_)) | Shortage::Memory(_)));
-        let longest = self.timing.ticks_in(if is_cheap { MAX_CHEAP_PAUSE } else { MAX_PAUSE });
+        let [short, long] = [MAX_CHEAP_PAUSE, MAX_PAUSE].map(|pause| self.timing.ticks_in(pause));
         let attempts = self.members.entry(member).or_default();
         let spent = attempts.started.filter(|_| attempts.failures > 0).map_or(0, |started| tick - started);
+        let longest = match obstacle {
+            Obstacle::Shortage(Shortage::Space(Some(_)) | Shortage::Memory(_)) => short,
+            // The member serves nothing until it has the snapshot, and its link may be stable again at any time.
+            Obstacle::Link(_) => spent.clamp(short, long),
+            _ => long,
+        };
         attempts.retry_at = tick + (1 << attempts.failures.min(32)).max(spent).min(longest);
         attempts.record(obstacle, tick);
     }
@@ -296,6 +301,22 @@ mod tests {
                 .map(|second| observe(&mut catch_ups, speed * second, 1_000 + 10 * second, 20 * second));
             assert_eq!(reports.any(|failing| failing == [(MemberId(2), Obstacle::TooSlow)]), is_too_slow);
             assert_eq!(observe(&mut catch_ups, 2_000, 2_000, 2_000), []);
+        }
+    }
+
+    #[test]
+    fn a_link_that_keeps_breaking_delays_a_transfer_only_as_long_as_its_attempts_take() {
+        let ticks = |seconds| Timing::default().ticks_in(Duration::from_secs(seconds));
+        for (attempt, expected) in [(1, 4), (10, 10), (100, 32)] {
+            let (mut catch_ups, mut tick, mut pause) = (CatchUps::new(Timing::default()), 0, 0);
+            for _ in 0..20 {
+                pause = (0..u64::MAX)
+                    .find(|pause| catch_ups.begin(MemberId(2), &Obstacle::TooSlow, tick + pause))
+                    .unwrap();
+                tick += pause + ticks(attempt);
+                catch_ups.fail(MemberId(2), Obstacle::Link(String::new()), tick);
+            }
+            assert_eq!(pause, ticks(expected));
         }
     }
 
