@@ -22,12 +22,14 @@ use crate::copy::TableReplica;
 use crate::disc_only::{DiscOnlyRows, LoadedKey};
 use crate::error::StoreError;
 use crate::event::{Change, Reporting, TableId};
+use crate::hash_rows::HashRows;
 use crate::index::Index;
 use crate::journal::{Appended, PendingEntry, purpose_of};
 use crate::large::LargeRows;
 use crate::lock::{LockRequest, ShardLocks, lock_indexes};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
+use crate::prefetch::{KEYS_MAX, ROWS_MIN};
 use crate::row::Row;
 use crate::row_guard::{CommitContext, LockedIndexes, RowGuard};
 use crate::rows::{HashedKey, Rows};
@@ -162,6 +164,7 @@ impl Store {
         locations.copies.iter().for_each(|copy| copy.record_filling(context.version));
         let (mut cleared, mut changes, mut outcomes) = (Vec::new(), Vec::new(), SmallVec::new());
         for (place, (op, location)) in commit.ops.iter().zip(&locations.ops).enumerate() {
+            held.prefetch(&locations.ops, place);
             let previous = outcomes.last().filter(|_| commit.ops[place - 1].table == op.table);
             context.follow(&op.op, previous);
             outcomes.push(held.apply(op, *location, &mut context, &mut cleared));
@@ -480,6 +483,25 @@ impl LockSet<'_, '_> {
                 Outcome::Row(row.and_then(|row| row.clone().live_at(now_ms)))
             }
             None => Outcome::Int(self.count(location.copy)),
+        }
+    }
+
+    /// Overlaps the cache misses of the next operations, if a group of them begins at `place`.
+    #[inline]
+    fn prefetch(&self, ops: &[RowLocation], place: usize) {
+        let shard = |at: &RowLocation| self.shards.get(at.copy, at.shard);
+        let is_large = |at: &RowLocation| {
+            shard(at).is_some_and(|shard| shard.len() * self.copies[at.copy].shard_count() >= ROWS_MIN)
+        };
+        if place.is_multiple_of(KEYS_MAX)
+            && let next @ [first, _, _, ..] = &ops[place..]
+            && is_large(first)
+        {
+            for address in [HashRows::chunk_address, HashRows::row_address] {
+                for at in next.iter().take(KEYS_MAX) {
+                    shard(at).inspect(|shard| shard.rows.rows.prefetch_at(at.hash, address));
+                }
+            }
         }
     }
 

@@ -83,10 +83,17 @@ impl History {
 
     /// Adds the changes above its start, in place of any with the same stamp and key. That is fastest if they are in order.
     fn add_all(&mut self, changes: &[Change]) {
+        let mut last: Option<&Change> = None;
         for change in changes {
             self.header.newest = self.header.newest.max(change.stamp);
             if change.stamp > self.header.start {
-                self.changes.insert(change);
+                // This saves decoding the key of the log's last change.
+                if last.is_some_and(|last| (last.stamp, last.key()) < (change.stamp, change.key())) {
+                    self.changes.push(change);
+                    last = Some(change);
+                } else if self.changes.insert(change) {
+                    last = Some(change);
+                }
                 self.trim_bytes();
             }
         }

@@ -84,13 +84,7 @@ impl TableReplica {
 
     fn fetch(&self, places: &[HashedKey<'_>], address: impl Fn(&HashRows, u64) -> *const u8) {
         for at in places {
-            if let Rows::Hashed(rows) = &self.shard(*at).read().rows.rows {
-                let address = address(rows, at.hash);
-                prefetch_line(address);
-                // Also fetch the next cache line, which holds the rest of the row's key or the bucket's
-                // overflow.
-                prefetch_line(address.wrapping_add(CACHE_LINE));
-            }
+            self.shard(*at).read().rows.rows.prefetch_at(at.hash, &address);
         }
     }
 }
@@ -105,6 +99,17 @@ impl Row {
 }
 
 impl Rows {
+    /// Prefetches the hash bucket or the row of a hash.
+    #[inline]
+    pub(crate) fn prefetch_at(&self, hash: u64, address: impl Fn(&HashRows, u64) -> *const u8) {
+        if let Self::Hashed(rows) = self {
+            let address = address(rows, hash);
+            prefetch_line(address);
+            // The next cache line holds the rest of the row's key, or the bucket's overflow.
+            prefetch_line(address.wrapping_add(CACHE_LINE));
+        }
+    }
+
     /// Prefetches the hash bucket of a key.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, at: HashedKey<'_>) {

@@ -125,6 +125,14 @@ impl Row {
         Self::build(version, expires_at, key, flags, self.inline_value(), self.0.shared().cloned())
     }
 
+    /// Returns the row as it is now, whatever happens to `self`. A short string is copied, because overwriting it in
+    /// place then costs less than replacing it.
+    pub(crate) fn preserved(&self) -> Self {
+        const COPIED_BYTES: usize = 512;
+        let is_copied = self.expires_at().is_none() && !self.is_collection() && self.memory() <= COPIED_BYTES;
+        if is_copied { self.restamped(self.version(), None) } else { self.clone() }
+    }
+
     /// Returns the row's address without dereferencing it.
     pub(crate) fn address(&self) -> *const u8 {
         self.0.address()

@@ -274,13 +274,12 @@ impl RowGuard<'_, '_> {
         if self.context.recording.is_some() { self.apply_recorded(op) } else { self.apply_reported(op) }
     }
 
-    /// The reference to the old row keeps the operation from changing it in place.
     #[cold]
     fn apply_recorded(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
         if op.is_read() || !self.copy.history.is_recording() {
             return self.apply_reported(op);
         }
-        let old = self.row().cloned();
+        let old = self.row().map(Row::preserved);
         let outcome = self.apply_reported(op);
         let new = self.row().cloned();
         let cause = match (&old, &new, op.unnamed()) {

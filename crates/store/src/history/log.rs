@@ -146,6 +146,13 @@ impl Chunk {
         bytes
     }
 
+    /// An empty chunk with room for similar changes.
+    fn successor(&self) -> Self {
+        let room = |used: usize| used + used / 16;
+        let images = Vec::with_capacity(room(self.images.len()));
+        Self { slots: Vec::with_capacity(room(self.slots.len())), images, bytes: 0 }
+    }
+
     /// A new chunk with some of the changes.
     fn part(&self, range: Range<usize>) -> Arc<Self> {
         let mut part = Self::default();
@@ -164,11 +171,23 @@ impl ChangeLog {
         self.bytes as u64
     }
 
-    /// Adds a change, in place of any with the same stamp and key. Its stamp must be above the trimmed ones.
-    pub(super) fn insert(&mut self, change: &Change) {
+    /// Adds a change, in place of any with the same stamp and key. Its stamp must be above the trimmed ones. Returns
+    /// whether it is the last change.
+    pub(super) fn insert(&mut self, change: &Change) -> bool {
         let is_before = |kept: KeptChange<'_>| kept.is_before(change.stamp, |key| key < change.key());
-        match self.chunks.back_mut().filter(|last| last.bytes < CHUNK_BYTES && is_before(last.last())) {
-            Some(last) => {
+        let is_last = self.chunks.back().is_none_or(|last| is_before(last.last()));
+        if is_last {
+            self.push(change)
+        } else {
+            self.insert_at(self.find(is_before), change)
+        }
+        is_last
+    }
+
+    /// Adds a change that follows all others.
+    pub(super) fn push(&mut self, change: &Change) {
+        match self.chunks.back_mut() {
+            Some(last) if last.bytes < CHUNK_BYTES => {
                 let last = Arc::make_mut(last);
                 self.bytes += last.insert(last.slots.len(), change);
                 if last.bytes >= CHUNK_BYTES {
@@ -176,16 +195,16 @@ impl ChangeLog {
                     last.slots.shrink_to_fit();
                 }
             }
-            None => self.insert_at(self.find(is_before), change),
+            full => {
+                let mut chunk = full.map_or_else(Chunk::default, |full| full.successor());
+                self.bytes += chunk.insert(0, change);
+                self.chunks.push_back(Arc::new(chunk));
+            }
         }
     }
 
     fn insert_at(&mut self, (number, at): (usize, usize), change: &Change) {
-        let Some(chunk) = self.chunks.get_mut(number) else {
-            let mut chunk = Chunk::default();
-            self.bytes += chunk.insert(0, change);
-            return self.chunks.push_back(Arc::new(chunk));
-        };
+        let chunk = &mut self.chunks[number];
         let changed = Arc::make_mut(chunk);
         if changed.get(at).is_before(change.stamp, |key| key == change.key()) {
             self.bytes -= changed.get(at).memory();

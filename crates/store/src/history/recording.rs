@@ -73,15 +73,13 @@ impl Recording {
 
     /// Adds the changes of one table to its history. A change above `max_bytes` could not be sent to a reader.
     pub(crate) fn add_to(&mut self, copy: &TableReplica, max_bytes: usize) {
-        let own = self.changes.extract_if(.., |(table, _)| *table == copy.id());
-        let mut changes: SmallVec<Change, 1> = own.map(|(_, change)| change).collect();
         let is_replaced = self.replaced.contains(&copy.id());
-        if changes.is_empty() && !is_replaced {
+        if !is_replaced && self.changes.iter().all(|(table, _)| *table != copy.id()) {
             return;
         }
-        changes.sort_by(|one, other| one.key().cmp(other.key()));
-        let mut net: SmallVec<Change, 1> = SmallVec::new();
-        for change in changes {
+        self.changes.sort_by(|(_, one), (_, other)| one.key().cmp(other.key()));
+        let mut net = SmallVec::<Change, 1>::with_capacity(self.changes.len());
+        for (_, change) in self.changes.extract_if(.., |(table, _)| *table == copy.id()) {
             match net.last_mut().filter(|last| last.key() == change.key()) {
                 Some(last) if last.old.is_none() && change.new.is_none() => drop(net.pop()),
                 Some(last) => (last.cause, last.new) = (change.cause, change.new),
@@ -107,7 +105,9 @@ impl Store {
     #[cold]
     pub(crate) fn begin_recording(&self, commit: Option<&Commit<'_>>, time_ms: u64) -> Box<Recording> {
         let agreed = commit.and_then(|commit| commit.checks.iter().find_map(Check::stamp));
-        Recording::new(agreed.unwrap_or_else(|| self.last_stamp.get().next(time_ms)))
+        let mut recording = Recording::new(agreed.unwrap_or_else(|| self.last_stamp.get().next(time_ms)));
+        recording.changes.reserve(commit.map_or(0, |commit| commit.ops.len()));
+        recording
     }
 
     /// Makes the changes of a commit visible. The caller still holds the sequencer and the locks of the rows.
