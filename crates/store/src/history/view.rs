@@ -60,8 +60,6 @@ pub struct RowsPage {
     pub rows: Vec<Row>,
     /// The scan position after which the next page starts, or `None` at the end.
     pub next: Option<Vec<u8>>,
-    /// Two replicas with the same value scan in the same order.
-    pub order: u64,
     /// The history after the rows were read. They are valid only if it has the stamp.
     pub status: HistoryStatus,
 }
@@ -127,6 +125,16 @@ impl TableReplica {
         self.history.is_receiving()
     }
 
+    /// Identifies the order of a scan. A position is valid only on replicas with the same value.
+    #[must_use]
+    pub fn scan_order(&self) -> u64 {
+        if self.scans_by_hash() { self.at(&[]).hash } else { 0 }
+    }
+
+    fn scans_by_hash(&self) -> bool {
+        matches!(self.shards[0].read().rows.rows, Rows::Hashed(_))
+    }
+
     /// Completes once the history has a change above this stamp, or has ended or started again.
     pub async fn await_change(&self, after: Stamp) {
         let epoch = || self.history.history.lock().as_ref().map(|history| history.header.epoch);
@@ -189,7 +197,7 @@ impl Store {
         (stamp, after): (Stamp, Option<&[u8]>),
         most: usize,
     ) -> Result<Option<RowsPage>, StoreError> {
-        let is_hashed = matches!(copy.shards[0].read().rows.rows, Rows::Hashed(_));
+        let is_hashed = copy.scans_by_hash();
         let position =
             |key: &[u8]| if is_hashed { hashed_position(copy.at(key).hash, key) } else { key.into() };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -225,7 +233,6 @@ impl Store {
             bytes += row.memory();
             rows.push(row);
         }
-        let order = if is_hashed { copy.at(&[]).hash } else { 0 };
-        Ok(Some(RowsPage { rows, next, order, status: view.status }))
+        Ok(Some(RowsPage { rows, next, status: view.status }))
     }
 }

@@ -33,7 +33,7 @@ pub async fn versions(table: &Table, key: &[u8], most: usize) -> Result<Vec<Chan
 pub(super) struct RowsPage {
     /// The rows, as insertions.
     pub(super) rows: Vec<Change>,
-    /// Whether these are the first rows. The snapshot begins again if the table's order of rows changes.
+    /// Whether these are the first rows. The snapshot begins again if no replica can continue its order of rows.
     pub(super) is_first: bool,
     pub(super) next: Option<RowsPlace>,
 }
@@ -52,12 +52,18 @@ impl RowsPlace {
                 (self, is_first) =
                     (Self { partitions: layout.len(), ..Self::first(self.epoch, self.stamp) }, true);
             }
-            let question =
-                || Question::Rows { stamp: self.stamp, after: self.after.clone().map(|(_, at)| at), most };
+            let question = || Question::Rows { stamp: self.stamp, after: self.after.clone(), most };
             let own = |all: Vec<Destination>| {
                 Vec::from_iter((all == layout).then(|| layout[self.partition].clone()))
             };
-            let Some(answer) = ask_some(table, |all| (own(all), question())).await?.pop() else { continue };
+            let answer = match ask_some(table, |all| (own(all), question())).await {
+                Err(TableError::SnapshotExpired(_)) if self.after.is_some() => {
+                    self.partitions = 0;
+                    None
+                }
+                answers => answers?.pop(),
+            };
+            let Some(answer) = answer else { continue };
             // Only the sum of all partitions shows whether these rows belong to the epoch.
             let period = Period::current(table).await?;
             Period { start: period.start.max(answer.status.start), ..period }.check(
@@ -65,10 +71,6 @@ impl RowsPlace {
                 self.epoch,
                 &Position::after(self.stamp),
             )?;
-            if self.after.as_ref().is_some_and(|(order, _)| *order != answer.number) {
-                self.partitions = 0;
-                continue;
-            }
             self.after = answer.next.and_then(|next| Some((answer.number, next.key?)));
             self.partition += usize::from(self.after.is_none());
             let is_last = self.partition == self.partitions;

@@ -31,8 +31,8 @@ pub(crate) enum Question {
     Changes { after: Position, limits: PageLimits, close_to: Stamp },
     /// The status, once there is a change above this stamp or some time has passed.
     Await(Stamp),
-    /// The next rows as of a closed stamp, as insertions.
-    Rows { stamp: Stamp, after: Option<ByteBuf>, most: usize },
+    /// The next rows as of a closed stamp, as insertions. Only a replica with the scan order in `after` answers.
+    Rows { stamp: Stamp, after: Option<(u64, ByteBuf)>, most: usize },
     /// The changes of a key below a stamp, newest first.
     Versions { key: ByteBuf, before: Stamp, most: usize },
     /// How close the changes after a position are to being trimmed.
@@ -83,7 +83,8 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
 /// Asks any replica of one partition.
 ///
 /// # Errors
-/// `NoHistory`; `Transforming` if the table no longer has this partition.
+/// `NoHistory`; `Transforming` if the table no longer has this partition; `SnapshotExpired` if no reachable replica has
+/// the question's scan order.
 pub(crate) async fn ask(table: &Table, to: Destination, question: &Question) -> Result<Answer, TableError> {
     let none = || TableError::NoHistory(table.name());
     table.router.has_level(FormatLevel::SAFE_DEFAULTS).then_some(()).ok_or_else(none)?;
@@ -128,6 +129,11 @@ async fn change(rows: &LocalTable, step: HistoryStep) -> Result<(), TableError> 
 /// Answers an encoded question on this node's replica.
 pub(crate) async fn answer(rows: &LocalTable, question: &[u8]) -> Result<Reply, TableError> {
     let question: Question = encoding::decode(question).map_err(StoreError::Encoding)?;
+    if matches!(question, Question::Rows { after: Some((order, _)), .. } if order != rows.copy().scan_order())
+    {
+        // The router tries the other replicas.
+        return Ok(Reply::NoSession);
+    }
     prepare(rows, &question).await?;
     let answer = look_up(rows, &question).map_err(|cause| TableError::reading(rows.name(), cause))?;
     if answer.is_none() && rows.is_write_locked() && super::limits_of(rows).is_some() {
@@ -165,14 +171,12 @@ async fn prepare(rows: &LocalTable, question: &Question) -> Result<(), TableErro
 fn look_up(rows: &LocalTable, question: &Question) -> Result<Option<Answer<ByteBuf>>, StoreError> {
     let (store, max_bytes) = (rows.store(), rows.store().limits().piece_bytes());
     if let Question::Rows { stamp, ref after, most } = *question {
-        let Some(page) = store.rows_as_of(rows.copy(), (stamp, after.as_ref().map(|at| &at[..])), most)?
-        else {
-            return Ok(None);
-        };
+        let after = after.as_ref().map(|(_, at)| &at[..]);
+        let Some(page) = store.rows_as_of(rows.copy(), (stamp, after), most)? else { return Ok(None) };
         let insertion = |row| Change { stamp, cause: Cause::Write, old: None, new: Some(row) };
         let changes = Change::encode_all(&Vec::from_iter(page.rows.into_iter().map(insertion)))?.into();
         let next = page.next.map(|at| Position { stamp, key: Some(at.into()) });
-        return Ok(Some(Answer { status: page.status, changes, next, number: page.order }));
+        return Ok(Some(Answer { status: page.status, changes, next, number: rows.copy().scan_order() }));
     }
     let Some(view) = store.history(rows.copy())? else { return Ok(None) };
     let (changes, next) = match question {
