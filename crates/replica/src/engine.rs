@@ -95,8 +95,12 @@ pub(crate) enum Input {
     Save(Box<crate::GroupDirectory>, tokio::sync::oneshot::Sender<Result<(), GroupError>>),
     Failover(FailoverInput),
     Fence,
-    /// Makes this member start a new generation. The number is the highest member ID of earlier generations.
-    StartGeneration(members::Member, MemberId),
+    /// See [`RaftReplica::start_generation`](crate::RaftReplica::start_generation).
+    StartGeneration {
+        own: members::Member,
+        last_member: MemberId,
+        has_every_write: bool,
+    },
     Lost(MemberId),
     /// The connection to a member has closed, or has been silent for the given number of milliseconds.
     Disconnected(MemberId, u64),
@@ -273,7 +277,9 @@ impl Engine {
             Input::Recover(survivors) => self.recover(survivors)?,
             Input::Failover(input) => self.handle_failover(input)?,
             Input::Fence => self.close_fence(),
-            Input::StartGeneration(own, last_member) => self.start_generation(own, last_member)?,
+            Input::StartGeneration { own, last_member, has_every_write } => {
+                self.start_generation(own, last_member, has_every_write)?;
+            }
             Input::Lost(member) => self.member.lost(member),
             Input::Disconnected(member, silent_ms) => {
                 self.member.mark_learner_inactive(member);

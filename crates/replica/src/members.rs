@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use mnemon_control::FormatLevel;
-use mnemon_store::StoreError;
+use mnemon_store::{StoreError, encoding};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{decode, encode};
+use crate::entry::encode;
 use crate::survivors::Survivors;
 
 /// Maximum number of voters. More would slow every commit for little gain in safety. Other members are
@@ -127,7 +127,9 @@ impl MemberChange {
         };
         let mut change = ConfChangeV2::default();
         change.set_changes(changes.into());
-        Ok((change, encode(self)?))
+        let mut context = encode(self)?;
+        context.extend(matches!(self, Self::Recover(Survivors { has_every_write: true, .. })).then_some(1));
+        Ok((change, context))
     }
 
     /// Decodes an entry's context. Returns `None` for the entry that leaves a joint configuration, which the
@@ -136,7 +138,14 @@ impl MemberChange {
     /// # Errors
     /// `Encoding`.
     pub(crate) fn from_entry(context: &[u8]) -> Result<Option<Self>, StoreError> {
-        if context.is_empty() { Ok(None) } else { decode(context).map(Some) }
+        if context.is_empty() {
+            return Ok(None);
+        }
+        let (mut change, rest) = encoding::take(context).map_err(StoreError::Encoding)?;
+        if let Self::Recover(survivors) = &mut change {
+            survivors.has_every_write = rest == [1];
+        }
+        Ok(Some(change))
     }
 }
 

@@ -234,9 +234,9 @@ impl RaftReplica {
     }
 
     /// Continues the group with this fenced replica as its only voter. All other members with IDs up to
-    /// `last_member` must be fenced or gone.
-    pub fn start_generation(&self, own: members::Member, last_member: MemberId) {
-        self.inbox.send(Input::StartGeneration(own, last_member));
+    /// `last_member` must be fenced or gone. The tables keep their histories only if this log has every write.
+    pub fn start_generation(&self, own: members::Member, last_member: MemberId, has_every_write: bool) {
+        self.inbox.send(Input::StartGeneration { own, last_member, has_every_write });
     }
 
     /// Term and index of this member's last log entry. Among survivors, the highest has the most complete

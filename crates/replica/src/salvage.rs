@@ -104,7 +104,7 @@ pub fn salvage_replica(
     let affected = machine.names.iter().filter(|(_, table)| is_cut || lost.affects(**table));
     let affected = affected.map(|(name, _)| name.clone()).collect();
     let groups = machine.groups.placed.keys().copied().collect();
-    store.restart_histories(index);
+    store.end_histories();
     let tables = store.group_snapshot()?;
     let checkpoints = store.write_snapshot(&tables, &[], directory.disc(), directory.node())?;
     let (voters, hard) = (Voters::first(&[own]), HardStateRecord { term, vote: 0, commit: index });
@@ -217,7 +217,12 @@ fn make_only_member(
     machine.spare_reserved_rows();
     machine.change_members(&to, &MemberChange::Add { member: member.clone(), replaces: Some(old) })?;
     if machine.members.len() > 1 {
-        let survivors = Survivors { voter: member, learners: BTreeSet::new(), last_member: number };
+        let survivors = Survivors {
+            voter: member,
+            learners: BTreeSet::new(),
+            last_member: number,
+            has_every_write: false,
+        };
         machine.change_members(&to, &MemberChange::Recover(survivors))?;
     }
     debug_assert!(number > old && machine.members.keys().eq([&number]), "the only member has a new ID");

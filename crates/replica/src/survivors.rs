@@ -87,6 +87,10 @@ pub struct Survivors {
     pub learners: BTreeSet<MemberId>,
     /// The highest member ID that any survivor knows. No ID up to this one is assigned again.
     pub last_member: MemberId,
+    /// Whether the voter is known to have every committed entry. Only then do the tables keep their histories. In the
+    /// log, this is one more byte after the change, which earlier releases ignore.
+    #[serde(skip)]
+    pub has_every_write: bool,
 }
 
 impl RaftReplica {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use redis::Value;
 
+use crate::backup::refused;
 use crate::cluster::{Cluster, ask};
 use crate::process::{binary, finished, wait_until};
 
@@ -54,11 +55,17 @@ fn recovery_keeps_the_tables_of_every_survivor() {
         wait_until(|| has_voters(&cluster, 1, table, voters));
         ask::<()>(&mut cluster.client(1), &["T.WRITE", table, r#"{"id":1}"#]).unwrap();
     }
+    ask::<()>(&mut first, &["T.HISTORY", "users"]).unwrap();
     (2..5).for_each(|at| cluster.kill(at));
+    let (seconds, micros): (u64, u64) = ask(&mut first, &["TIME"]).unwrap();
     wait_until(|| ctl_succeeds(&cluster, 0, &["recover", "--yes", "--keep", "n1"]));
     for (table, ..) in tables {
         (0..2).for_each(|at| wait_until(|| has_rows(&cluster, at, table, 1)));
     }
+    // The lost nodes may have committed at that time.
+    let stamp = ((1_000 * seconds + micros / 1_000) << 16).to_string();
+    let restore = ["ctl", "restore", "--at", &stamp, "--tables", "users", "--dry-run"];
+    refused(cluster.node(0), &restore, "within these periods");
     (0..2).for_each(|at| cluster.kill(at));
     cluster.restart_all(&[0, 1]);
     for (table, ..) in tables {

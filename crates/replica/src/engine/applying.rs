@@ -106,6 +106,9 @@ impl Engine {
 
     /// Applies one entry. Returns `false` if the entry may be slow and is left to the engine's thread.
     fn apply(&mut self, entry: &LogEntry, runner: Runner) -> Result<bool, GroupError> {
+        if entry.index > self.fence.last_index && std::mem::take(&mut self.fence.ends_histories) {
+            self.context.shared.store.end_histories();
+        }
         if entry.get_entry_type() != EntryType::EntryNormal {
             return if runner == Runner::Task {
                 Ok(false)

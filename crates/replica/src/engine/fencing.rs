@@ -16,6 +16,8 @@ pub(super) struct Fence {
     /// Membership changes up to this log index were proposed in an earlier generation and are skipped. No
     /// other replica applies these entries, because new members start from a later snapshot.
     pub(super) last_index: u64,
+    /// The log may lack commits that readers have seen, so the histories must end after `last_index`.
+    pub(super) ends_histories: bool,
 }
 
 impl Fence {
@@ -37,15 +39,21 @@ impl Engine {
 
     /// Continues as the only member of the Raft configuration. No lease has to expire first, because all
     /// other replicas are fenced or gone.
-    pub(super) fn start_generation(&mut self, own: Member, last_member: MemberId) -> Result<(), GroupError> {
+    pub(super) fn start_generation(
+        &mut self,
+        own: Member,
+        last_member: MemberId,
+        has_every_write: bool,
+    ) -> Result<(), GroupError> {
         if !self.fence.is_closed {
             return Ok(());
         }
         self.fail_pending_before_recovery();
         // This log may lack committed entries.
         self.context.shared.store.receipts.note_gap();
-        self.context.shared.store.restart_histories(last_member.0);
-        self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
+        let ends_histories = self.fence.ends_histories || !has_every_write;
+        self.fence =
+            Fence { is_closed: false, last_member, last_index: self.member.last_index(), ends_histories };
         self.machine.last_member = self.machine.last_member.max(last_member);
         // Add this member back in case it has applied its own removal. The other members are removed by log
         // entries, which also release their table reservations.

@@ -54,7 +54,7 @@ pub(crate) fn load_at_start(engine: &mut Engine, known: &KnownDamage) -> Result<
         engine.machine.quarantine = Quarantine::new(cause, engine.member.last_index(), estimates);
         shared.quarantine.follow(&engine.machine.quarantine);
         // The replay skips commits, so the others may get different stamps.
-        shared.store.restart_histories(shared.store.now_ms());
+        shared.store.end_histories();
     }
     Ok(())
 }

@@ -23,9 +23,14 @@ fn the_receipts_of_a_recovered_replica_do_not_cover_earlier_requests() {
         let voter = running.engine.machine.members[&replica.membership().member].clone();
         if is_new_generation {
             replica.fence();
-            replica.start_generation(voter, MemberId(3));
+            replica.start_generation(voter, MemberId(3), false);
         } else {
-            replica.recover(Survivors { voter, learners: BTreeSet::new(), last_member: MemberId(3) });
+            replica.recover(Survivors {
+                voter,
+                learners: BTreeSet::new(),
+                last_member: MemberId(3),
+                has_every_write: false,
+            });
         }
         running.inbox.try_iter().try_for_each(|input| running.engine.take(input)).unwrap();
         let request = RequestId { message: TransactionId { coordinator: 7, number: 1 }, slot: 1, call: 0 };

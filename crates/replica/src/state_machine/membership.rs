@@ -68,7 +68,9 @@ impl StateMachine {
             MemberChange::Recover(survivors) => {
                 let voter = survivors.voter.number;
                 self.spare_reserved_rows();
-                to.store.restart_histories(self.changed_at);
+                if !survivors.has_every_write {
+                    to.store.end_histories();
+                }
                 if self.level >= FormatLevel::LOSSES {
                     self.losses
                         .apply(self.changed_at, LossChange::Record(LossCause::Recovery, BTreeSet::new()));

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Change, Header, History, HistoryCell, HistoryLimits, KeptChange, Position};
 use crate::copy::TableReplica;
@@ -197,21 +196,10 @@ impl Store {
         }
     }
 
-    /// Gives every history a new epoch and no changes, because commits that readers have seen may be lost. All replicas
-    /// that continue must pass the same `seed` at the same log position.
-    pub fn restart_histories(&self, seed: u64) {
-        for copy in self.copies() {
-            let seed = seed ^ u64::from(copy.id().0) << 32;
-            copy.history.replace_with(|cell| {
-                if let Some(history) = cell.as_mut().filter(|history| !history.header.is_receiving) {
-                    history.header.epoch = xxh3_64_with_seed(&history.header.epoch.to_le_bytes(), seed);
-                    history.header.revision += 1;
-                    history.lose_until(self.last_stamp.get().max(history.header.newest));
-                } else {
-                    *cell = None;
-                }
-            });
-        }
+    /// Deletes all histories, because commits that readers have seen may be lost. All replicas that continue must do so
+    /// at the same log position. The next [`HistoryStep::Keep`] begins a new epoch, which excludes the time of the loss.
+    pub fn end_histories(&self) {
+        self.copies().iter().for_each(|copy| copy.history.end());
     }
 
     /// Deletes the changes that have exceeded their age. O(1) in a store that has never had a history.

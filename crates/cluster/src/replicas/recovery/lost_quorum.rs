@@ -56,7 +56,8 @@ impl GroupController {
                 && placed.failover.is_current(own, log.last_entry())
                 && has_every_write(&log.voters, log.is_one_of_two, remains)
         };
-        if !logs.iter().any(is_complete) {
+        let has_every_write = logs.iter().any(is_complete);
+        if !has_every_write {
             self.record_group_loss(main, group, LossCause::Rollback).await?;
         }
         let others = logs.iter().map(|log| log.member).filter(|other| *other != own).collect();
@@ -65,7 +66,7 @@ impl GroupController {
             let prepared = self.catalog.admin().prepare_recovery(group, &*copy.member).await;
             if prepared.is_ok() {
                 let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
-                copy.member.recover(Survivors { voter, learners: [].into(), last_member });
+                copy.member.recover(Survivors { voter, learners: [].into(), last_member, has_every_write });
             }
             // After a pause of the process, the replica may refuse for another election timeout. Each attempt changes
             // the placement, which would start the next one at once and flood the main group's log.

@@ -103,7 +103,9 @@ impl GroupController {
             let own = self.as_member(member, self.peers.own().0).ok_or("this node is not in the cluster")?;
             let voters = copy.member.status().borrow().voters.clone();
             let is_one_of_two = copy.member.voter_state().await.is_some_and(|state| state.is_one_of_two);
-            if !has_every_write(&voters, is_one_of_two, |voter| registry.replicas.contains_key(&voter)) {
+            let is_whole =
+                has_every_write(&voters, is_one_of_two, |voter| registry.replicas.contains_key(&voter));
+            if !is_whole {
                 self.record_group_loss(main, group, LossCause::Rollback).await?;
             }
             self.catalog
@@ -117,7 +119,7 @@ impl GroupController {
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
             let last_index = copy.member.last_entry().index;
-            copy.member.start_generation(own, registry.fenced_up_to);
+            copy.member.start_generation(own, registry.fenced_up_to, is_whole);
             until_fenced(&copy.member, false).await?;
             // A replica that was lagging lacks the tables that were created in the meantime.
             until_applied(&copy.member, last_index).await?;

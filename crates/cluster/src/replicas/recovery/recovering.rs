@@ -146,6 +146,7 @@ impl ClusterStatus {
                 .map(|(_, holding)| holding.last_member())
                 .max()
                 .unwrap_or(MemberId::NONE),
+            has_every_write: false,
         })
     }
 }
