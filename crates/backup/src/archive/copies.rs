@@ -19,12 +19,11 @@ impl Keeper<'_> {
 
     /// Copies new files, and also any older files that the object store lacks.
     pub(super) async fn upload_files(&self) {
-        let mut has_compared = false;
         while self.backups.options.offsite.is_some() {
             let uploaded = async {
-                if !has_compared {
+                if !self.state.lock().has_compared {
                     self.compare_with_copies().await?;
-                    has_compared = true;
+                    self.state.lock().has_compared = true;
                 }
                 while let Some((name, _)) = { self.state.lock().uploads.front().cloned() } {
                     self.upload_file(&name).await?;

@@ -70,8 +70,14 @@ impl Kind {
         }
     }
 
-    pub(super) fn name(self, series: &str, time_ms: u64) -> String {
+    /// The name of a segment or base without its writer.
+    pub(super) fn stem(self, series: &str, time_ms: u64) -> String {
         format!("{}{}", self.prefix(), names::timed(series, time_ms))
+    }
+
+    /// It ends with a hash of the writer, because two nodes may write different files for the same millisecond.
+    pub(super) fn name(self, series: &str, time_ms: u64, writer: &str) -> String {
+        format!("{}-{:08x}", self.stem(series, time_ms), crc32c::crc32c(writer.as_bytes()))
     }
 }
 
@@ -80,6 +86,7 @@ impl File {
         let kinds = [Kind::Segment, Kind::Base, Kind::Scheduled];
         let (kind, rest) =
             kinds.into_iter().find_map(|kind| Some((kind, name.strip_prefix(kind.prefix())?)))?;
+        let rest = if kind == Kind::Scheduled { rest } else { rest.rsplit_once('-')?.0 };
         let (series, time_ms) = names::series_and_time(rest)?;
         Some(Self { kind, series: series.to_owned(), time_ms, holder: None, name })
     }
@@ -109,6 +116,13 @@ impl Backups {
             Ok(names)
         })
         .await
+    }
+
+    /// Whether this node's directory has a segment that ends at a time. Blocks on the disk.
+    pub(super) fn has_segment(&self, series: &str, time_ms: u64) -> Result<bool, BackupError> {
+        let (directory, stem) = (self.archive_directory()?, Kind::Segment.stem(series, time_ms));
+        let is_own = directory.read_raw(&Kind::Segment.name(series, time_ms, &self.node), 0).is_ok();
+        Ok(is_own || directory.names()?.iter().any(|name| name.starts_with(&stem)))
     }
 
     pub(super) async fn own_files(self: &Arc<Self>) -> Result<Vec<File>, BackupError> {

@@ -109,12 +109,11 @@ impl Backups {
             changed.extend((period.newest > track.span.after).then_some(table));
         }
         // If another node has the earlier files, they may be lost with it.
-        let previous = Kind::Segment.name(&series.name, previous_ms);
-        if !tracks.is_empty() && self.archive_directory()?.read_raw(&previous, 0).is_err() {
+        if !tracks.is_empty() && !self.has_segment(&series.name, previous_ms)? {
             tracks.tables.values_mut().for_each(|track| track.want_base(stamp));
         }
         while tracks.until().time_ms() > previous_ms {
-            let name = Kind::Segment.name(&series.name, tracks.until().time_ms());
+            let name = Kind::Segment.name(&series.name, tracks.until().time_ms(), &self.node);
             match self.write_changes(&name, &changed, &tracks).await {
                 Ok(most) => {
                     return Ok(Round { name: Some(name), tracks, percent: percent.max(most), failure });

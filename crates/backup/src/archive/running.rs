@@ -53,6 +53,8 @@ pub(crate) struct ArchiveState {
     uncovered: BTreeMap<String, Instant>,
     /// The files that the object store lacks, each with the time at which it was begun.
     pub(super) uploads: VecDeque<(String, Instant)>,
+    /// Whether the object store was listed after this node had begun to write.
+    pub(super) has_compared: bool,
     round_failure: Option<BackupError>,
     base_failure: Option<BackupError>,
     pub(super) upload_failure: Option<BackupError>,
@@ -155,10 +157,16 @@ impl Keeper<'_> {
         Ok(())
     }
 
+    /// Another node may have written segments while this one could not reach it.
+    async fn learn_from_predecessor(&self) -> Result<(), BackupError> {
+        self.state.lock().has_compared = false;
+        self.resume(self.backups.own_files().await?).await
+    }
+
     async fn write_rounds(&self) {
-        let (mut pause, mut failed_at) = (ROUND, None::<Instant>);
+        let (mut pause, mut failed_at, mut has_written) = (ROUND, None::<Instant>, true);
         loop {
-            let began = Instant::now();
+            let (began, continues) = (Instant::now(), std::mem::take(&mut has_written));
             let Some(tracks) =
                 self.tracks_to_continue(failed_at.is_none_or(|at| at.elapsed() > STAND_ASIDE)).await
             else {
@@ -170,6 +178,9 @@ impl Keeper<'_> {
             let write = async move || backups.write_segment(&series, tracks).await;
             let round = offload(self.backups.runtime(), write).await;
             failed_at = round.is_err().then(Instant::now);
+            if round.as_ref().is_ok_and(|round| round.name.is_some()) {
+                has_written = continues || self.learn_from_predecessor().await.is_ok();
+            }
             {
                 let mut state = self.state.lock();
                 state.status.is_ready = round.is_ok();
@@ -216,7 +227,8 @@ impl Keeper<'_> {
             // If the clock is behind the stamps, an earlier name would make the base look obsolete.
             let until = |table: &String| Some(self.state.lock().status.tracks.tables.get(table)?.span.until);
             let closed_ms = tables.iter().filter_map(until).min().unwrap_or_default().time_ms();
-            let name = Kind::Base.name(&self.series.name, closed_ms.max(self.backups.catalog().now_ms()));
+            let time_ms = closed_ms.max(self.backups.catalog().now_ms());
+            let name = Kind::Base.name(&self.series.name, time_ms, &self.backups.node);
             let began = Instant::now();
             match self.backups.create_base(&name, self.series.scope, tables).await {
                 Err(BackupError::Busy(_)) => continue,

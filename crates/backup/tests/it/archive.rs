@@ -216,3 +216,19 @@ async fn the_table_of_another_node_is_used_only_where_it_is_the_only_candidate()
         assert_eq!(past.tables[0].archive.as_deref(), Some(source));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_that_takes_over_keeps_the_periods_that_it_has_not_heard_of() {
+    let mut site = Site::start("archive-takeover").await;
+    let idle = service(Catalog::local(Box::new(site.clock.clone())), "n1", site.directory.clone(), '1');
+    let mut successor = JoinSet::new();
+    successor.spawn(idle.clone().run_archive(Scope::Node, 2));
+    site.pass(10).await;
+    let stamp = site.write(1, "Ada").await;
+    site.pass(10).await;
+    site.tasks.shutdown().await;
+    site.pass(10).await;
+    idle.catalog().admin().create(people(Kind::Set)).await.unwrap();
+    site.pass(80).await;
+    assert_eq!(site.rows_at(stamp).await, Some(1));
+}
