@@ -10,6 +10,9 @@ use serde::de::DeserializeOwned;
 use super::decode;
 use crate::{Error, Kind, Table};
 
+/// How often one call begins a snapshot again.
+const RESTARTS_MAX: u32 = 3;
+
 /// A step from one result of a watched query to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -49,8 +52,10 @@ impl<T: DeserializeOwned> Watch<T> {
     /// Waits for the next update. None is lost if this fails or is cancelled.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`] while a partition is unavailable; [`Error::NoHistory`], [`Error::NoTable`].
+    /// [`Error::NoQuorum`] while a partition is unavailable; [`Error::HistoryLost`] if the history does not last as long
+    /// as a scan of the table; [`Error::NoHistory`], [`Error::NoTable`].
     pub async fn next(&mut self) -> Result<Update<T>, Error> {
+        let mut restarts = 0;
         loop {
             if let Some(update) = self.ready.pop_front() {
                 return Ok(update);
@@ -58,7 +63,9 @@ impl<T: DeserializeOwned> Watch<T> {
             match Box::pin(history::read_waiting(self.table.untyped(), &self.cursor, DEFAULT_BATCH, None))
                 .await
             {
-                Err(Error::HistoryLost { .. }) => self.cursor = Cursor::snapshot(),
+                Err(Error::HistoryLost { .. }) if restarts < RESTARTS_MAX => {
+                    (self.cursor, restarts) = (Cursor::snapshot(), restarts + 1);
+                }
                 batch => self.take(&batch?)?,
             }
         }

@@ -222,3 +222,27 @@ async fn trimming_loses_a_slow_reader_but_never_an_idle_one() {
     assert_eq!(take(&mut current, 2).await, [(2, None, Some(7)), (2, Some(7), None)]);
     assert_eq!(table.versions(&2).await.unwrap()[0].cause, Cause::Expired);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_fails_if_the_history_is_too_short_for_a_scan() {
+    let node = Node::builder().start().await.unwrap();
+    let table: Table<Stock> = node.open_or_create("t").copies(Placement::Local).ram().await.unwrap();
+    for id in 0..5_000 {
+        table.write(&stock(id, 1)).await.unwrap();
+    }
+    node.set_history("t", History::default().max_bytes(1)).await.unwrap();
+    let mut watch = table.find().watch().await.unwrap();
+    let writer = tokio::spawn(async move {
+        while table.write(&stock(0, 2)).await.is_ok() {
+            tokio::task::yield_now().await;
+        }
+    });
+    // A scan succeeds if the writer happens to pause.
+    let error = loop {
+        if let Err(error) = watch.next().await {
+            break error;
+        }
+    };
+    writer.abort();
+    assert!(matches!(error, Error::HistoryLost { .. }), "{error}");
+}
