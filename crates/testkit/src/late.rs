@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::thread::ThreadId;
 
+use mnemon_store::history::HistoryStep;
 use mnemon_store::{
     Applied, Check, Clock, Commit, CommitResult, IndexId, LocalReplica, Op, OpResult, Precondition, Replica,
     SchemaChange, SchemaJob, Store, StoreConfig, StoreError, TableId, TableOp, TableReplica,
@@ -239,6 +240,10 @@ impl Replica for Late {
         self.propose(move |replica| {
             replica.change_schema(&postcard::from_bytes(&bytes).expect("what was encoded can be decoded"))
         })
+    }
+
+    fn change_history(&self, table: TableId, step: HistoryStep) -> CommitResult<Result<(), StoreError>> {
+        self.propose(move |replica| replica.change_history(table, step))
     }
 
     fn build_index(

@@ -135,12 +135,11 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 #[test]
 fn sessions_do_the_same_where_commits_are_answered_later() {
     // Skip the tests that do not apply to asynchronous commits, where all databases are created at startup
-    // and a table may briefly exceed its size limit. This stand-in for a replica keeps no history.
+    // and a table may briefly exceed its size limit.
     let local = [
         "tables_are_listed_described_and_dropped",
         "a_bounded_table_stays_within_its_bound",
         "eviction::",
-        "history::",
         "costs::",
     ];
     mnemon_testkit::run_again_late(&["session::"], &local);
