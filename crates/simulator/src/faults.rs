@@ -16,7 +16,7 @@ use crate::kinds::define_kinds;
 use crate::machine;
 use crate::machine::network::Throttle;
 use crate::operations::membership::can_lose_a_node;
-use crate::timeline::note;
+use crate::timeline::{Moment, note};
 
 /// A fault of one or more machines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,6 +150,10 @@ impl Fault {
         if cluster.scenario.settings.replace_after_s < 60 {
             let members = cluster.members().len();
             cluster.tables.iter().for_each(|table| table.note_long_absence(members));
+        }
+        if matches!(self, Self::FullDisk | Self::SmallDisk { .. } | Self::FlippedBit { .. }) {
+            // A snapshot may lack a history's file, and may reach another node at any later time.
+            cluster.tables.iter().for_each(|table| table.history_ends.borrow_mut().push(Moment::NEVER));
         }
         class.inspect(|class| class.begin());
         match self {

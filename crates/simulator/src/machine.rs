@@ -70,6 +70,11 @@ impl Machine {
         self.program.lock().upgrade().is_some_and(|program| program.has_fenced_table())
     }
 
+    /// Whether the node knows that a table is moving.
+    pub(crate) fn is_moving(&self, table: &str) -> bool {
+        self.program.lock().upgrade().is_some_and(|program| program.is_moving(table))
+    }
+
     /// Whether the process is running, and neither paused nor suspended.
     pub(crate) fn is_executing(&self) -> bool {
         self.is_running() && self.pauses.get() == 0 && self.suspends.get() == 0

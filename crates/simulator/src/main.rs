@@ -47,7 +47,7 @@ enum Command {
         /// The first seed [default: a random one].
         #[arg(long)]
         from: Option<u64>,
-        /// Stops after this many seeds, even if time remains.
+        /// Stops after this many runs, even if time remains.
         #[arg(long)]
         seeds: Option<usize>,
         /// Skips the seeds that have none of these workloads. With `servers`, each seed selects another scenario.
@@ -134,14 +134,14 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             println!("running the seeds from {from} for {seconds} s on {jobs} cores");
             runner.run_all(
                 (from..=u64::MAX)
-                    .take(seeds.unwrap_or(usize::MAX))
                     .take_while(|_| since_boot() < until)
                     .map(if workload.contains(&Workload::Servers) {
                         Scenario::for_servers
                     } else {
                         Scenario::from_seed
                     })
-                    .filter(is_wanted),
+                    .filter(is_wanted)
+                    .take(seeds.unwrap_or(usize::MAX)),
                 finished,
             );
         }

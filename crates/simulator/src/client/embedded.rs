@@ -36,6 +36,10 @@ impl Program {
         self.catalog.directory().tables().iter().any(|table| table.is_write_locked())
     }
 
+    pub(crate) fn is_moving(&self, table: &str) -> bool {
+        self.catalog.is_moving(table)
+    }
+
     async fn open(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let kept = self.tables.lock().get(name).cloned();
         if let Some(table) = kept {

@@ -24,6 +24,12 @@ use crate::timeline::{self, Moment};
 /// No run reaches these limits, even if its clocks jump.
 const LIMITS: HistoryLimits = HistoryLimits { age_ms: 1 << 40, bytes: 1 << 40 };
 const CONSUMER: &str = "counter";
+/// How often a reader asks for the closed stamp of a moving table, and its pause in between.
+const MOVE_POLLS: (usize, Duration) = (50, Duration::from_millis(5));
+/// How far a reader advances another table's stamps beyond the time.
+const AHEAD_MS: u64 = 1_000;
+/// How often a snapshot may begin in a cluster without faults: at first, and after a move that was still running.
+const SNAPSHOTS_AT_REST: usize = 3;
 
 pub(crate) struct Reader {
     cluster: Rc<Cluster>,
@@ -34,6 +40,8 @@ pub(crate) struct Reader {
     valid_at: Moment,
     /// The cursor at which the consumer was created.
     consumer_start: Option<Cursor>,
+    /// How many snapshots have begun.
+    snapshots: usize,
 }
 
 /// The key under which the consumer of a table counts its changes.
@@ -44,8 +52,8 @@ fn count_key(table: &Table) -> Term {
 impl Reader {
     pub(crate) fn new(cluster: &Rc<Cluster>, table: usize) -> Self {
         let random = Random::from_state(cluster.scenario.seed ^ (cluster.history.new_value() << 32));
-        let (replica, valid_at, consumer_start) = Default::default();
-        Self { cluster: cluster.clone(), table, random, replica, valid_at, consumer_start }
+        let (replica, valid_at, consumer_start, snapshots) = Default::default();
+        Self { cluster: cluster.clone(), table, random, replica, valid_at, consumer_start, snapshots }
     }
 
     /// Reads until `is_over` is set.
@@ -55,6 +63,7 @@ impl Reader {
             self.cluster.think(Duration::from_millis(think_ms)).await;
             let is_done = match self.random.below(20) {
                 _ if self.replica.is_in_snapshot => self.follow().await.is_some(),
+                0..15 if self.is_moving() => self.note_closed().await.is_some(),
                 0..3 => self.read_again().await.is_some(),
                 3..6 => self.note_closed().await.is_some(),
                 6 => self.audit().await.is_some(),
@@ -105,6 +114,7 @@ impl Reader {
         match self.read(self.replica.cursor.clone()).await? {
             Ok(batch) => {
                 self.valid_at = start;
+                self.snapshots += usize::from(batch.is_reset);
                 let (is_empty, applied) = (batch.is_empty(), self.replica.apply(batch));
                 self.require(applied);
                 return Some(is_empty);
@@ -140,10 +150,36 @@ impl Reader {
         Some(())
     }
 
+    fn is_moving(&self) -> bool {
+        self.cluster.nodes.iter().any(|node| node.machine.is_moving(&self.cluster.tables[self.table].name))
+    }
+
+    /// Notes the closed stamp, and keeps doing so during a move. Another table, which may share the source's group,
+    /// meanwhile gets stamps ahead of the time, as it would from a node with a fast clock.
     async fn note_closed(&mut self) -> Option<()> {
-        let period = self.call(async |_, table| Period::current(&table).await).await?.ok()?;
-        // The period has the reader's epoch if the cursor is still valid afterwards.
-        self.follow().await.map(|_| self.replica.note(period))
+        let count = self.cluster.tables.len();
+        let other = (count > 1).then(|| (self.table + 1 + self.random.index(count - 1)) % count);
+        let other = other.map(|other| self.cluster.tables[other].name.clone());
+        let watch = async move |catalog: Arc<Catalog>, table: Arc<Table>| {
+            let mut periods = vec![Period::current(&table).await?];
+            let mut other = other.and_then(|name| catalog.get(&name).ok());
+            while catalog.is_moving(&table.name()) && periods.len() < MOVE_POLLS.0 {
+                if let Some(ahead) = other.take().filter(|other| !catalog.is_moving(&other.name())) {
+                    let stamp = Stamp::end_of(table.now_ms() + AHEAD_MS);
+                    other = Period::close(&ahead, stamp).await.is_ok().then_some(ahead);
+                }
+                let Ok(period) = Period::current(&table).await else { break };
+                periods.push(period);
+                tokio::time::sleep(MOVE_POLLS.1).await;
+            }
+            Ok(periods)
+        };
+        let periods = self.call(watch).await?.ok()?;
+        if periods.len() > 1 {
+            timeline::reach("closed stamps during a move".to_owned());
+        }
+        // The periods have the reader's epoch if the cursor is still valid afterwards.
+        self.follow().await.map(|_| periods.into_iter().for_each(|period| self.replica.note(period)))
     }
 
     /// Reads the banks of all replicated tables at one recent stamp.
@@ -234,8 +270,10 @@ impl Reader {
 
     /// Reads to the end of the feed, unless that keeps failing.
     async fn drain(&mut self) -> Option<()> {
-        let mut failures = 0;
+        let (mut failures, most_snapshots) = (0, self.snapshots + SNAPSHOTS_AT_REST);
         while failures < 20 {
+            let is_stuck = self.snapshots > most_snapshots;
+            self.require(if is_stuck { Err("a snapshot keeps starting again".to_owned()) } else { Ok(()) });
             match self.follow().await {
                 Some(true) => return Some(()),
                 Some(false) => {}
