@@ -43,7 +43,11 @@ impl Scenario {
         let is_quick = pieces as u64 * max_latency_ms <= 8_000;
         // Level 18 has no pieces.
         let has_small_messages = seed % 7 < 3 && is_quick && !scenario.settings.start_on_old_version;
-        scenario.settings.max_message_bytes = has_small_messages.then(|| (16 << 10).max(80 * row_bytes));
+        // A history has each row several times, and grows for as long as a transfer takes.
+        let is_large =
+            scenario.workloads.contains(&Workload::History) && (max_latency_ms > 1 || row_bytes > 100);
+        let bytes = (16 << 10).max(80 * row_bytes) * if is_large { 8 } else { 1 };
+        scenario.settings.max_message_bytes = has_small_messages.then_some(bytes);
         scenario
     }
 
