@@ -1,7 +1,6 @@
 //! Private Redis and Postgres servers for a test. If one is not installed, its constructor prints a notice
 //! and returns `None`, or fails if `MNEMON_REQUIRE_PEERS` is set.
 
-use std::net::TcpListener;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -20,8 +19,16 @@ fn is_missing(what: &str) {
     }
 }
 
+/// Linux lets a server bind the port while the socket keeps other tests from getting it.
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = socket.local_addr().unwrap().port();
+    if cfg!(target_os = "linux") {
+        std::mem::forget(socket);
+    }
+    port
 }
 
 /// A child process that is killed when the test ends.
@@ -117,12 +124,18 @@ impl Postgres {
         assert!(made.arg(&data).status().unwrap().success(), "initdb fails");
         let mut server = unprivileged(&postgres, &place);
         server.arg("-D").arg(&data).args(["-F", "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
+        let log = place.join("log");
+        server.stderr(std::fs::File::create(&log).unwrap());
         let process = Some(Process(server.spawn().unwrap()));
         let server = Self { port, place, process };
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         let mut again = tokio::time::interval(Duration::from_millis(20));
         while server.connect().await.is_err() {
-            assert!(tokio::time::Instant::now() < deadline, "Postgres does not start");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "Postgres does not start: {:?}",
+                std::fs::read_to_string(&log)
+            );
             again.tick().await;
         }
         Some(server)
