@@ -124,21 +124,29 @@ fn a_full_disc_rejects_only_writes_until_space_is_freed() {
     create.arg("t").arg("ATTRS").arg("id,tag").arg("INDEX").arg("tag").arg("STORAGE").arg("disc");
     create.query::<()>(&mut client).expect("a table");
 
-    let written = fill(&mut client, 0);
+    let mut written = 0;
+    // A checkpoint that is running may free space just after a refusal.
+    wait_until(|| {
+        written = fill(&mut client, written);
+        let Err(refused) = put_both(&mut client) else {
+            run(&mut client, "DEL both")
+                .and_then(|_| run(&mut client, "T.DELETE t 1"))
+                .expect("deletions go on");
+            return false;
+        };
+        assert_eq!(refused.code(), Some("DISCFULL"), "{refused}");
+        crate::operator::get(&node, "/readyz").contains("[-]disc failed: no disk space for the log")
+    });
     assert!(written > 20, "{written}");
     assert!(
         exists(&mut client, "k0") && !exists(&mut client, &format!("k{written}")),
         "what is refused is not there"
     );
-    let refused = put_both(&mut client).expect_err("no room for a transaction");
-    assert_eq!(refused.code(), Some("DISCFULL"), "{refused}");
     assert!(!exists(&mut client, "both"));
     let rows: Vec<String> = cmd("T.READ").arg("t").arg(1).query(&mut client).expect("reads go on");
     let indexed: Vec<String> =
         cmd("T.INDEXREAD").arg("t").arg("tag").arg(r#""x""#).query(&mut client).expect("a read");
     assert_eq!((rows.len(), indexed.len()), (0, 0), "nothing of a refused transaction");
-    let ready = crate::operator::get(&node, "/readyz");
-    assert!(ready.contains("[-]disc failed: no disk space for the log"), "{ready}");
 
     std::fs::remove_file(&ballast).expect("it can be removed");
     wait_until(|| put(&mut client, written).is_ok());

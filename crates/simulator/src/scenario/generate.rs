@@ -46,7 +46,9 @@ impl Scenario {
         // A history has each row several times, and grows for as long as a transfer takes.
         let is_large =
             scenario.workloads.contains(&Workload::History) && (max_latency_ms > 1 || row_bytes > 100);
-        let bytes = (16 << 10).max(80 * row_bytes) * if is_large { 8 } else { 1 };
+        // The model expects eventual rows on the other nodes within a second.
+        let is_urgent = initial_rows > 100 && scenario.tables.iter().any(|table| table.placement.is_eventual);
+        let bytes = (16 << 10).max(80 * row_bytes) * if is_large || is_urgent { 8 } else { 1 };
         scenario.settings.max_message_bytes = has_small_messages.then_some(bytes);
         scenario
     }
