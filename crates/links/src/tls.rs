@@ -52,8 +52,9 @@ impl Tls {
     /// Creates the TLS client and server with a newly generated certificate.
     pub(crate) fn new() -> Result<Self, ClusterError> {
         let generate = || {
-            // The library's default is P-384, for which *ring* is many times slower.
-            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+            // It is many times faster than the default, P-384. Its signatures also have a fixed length, so that simulated
+            // runs repeat although *ring* has its own randomness.
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519)?;
             let certificate = rcgen::CertificateParams::new([NAME.to_owned()])?.self_signed(&key)?;
             Ok::<_, rcgen::Error>((certificate, key))
         };
