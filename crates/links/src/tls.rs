@@ -51,16 +51,10 @@ pub(crate) struct Tls {
 impl Tls {
     /// Creates the TLS client and server with a newly generated certificate.
     pub(crate) fn new() -> Result<Self, ClusterError> {
-        let generate = || {
-            // It is many times faster than the default, P-384. Its signatures also have a fixed length, so that simulated
-            // runs repeat although *ring* has its own randomness.
-            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519)?;
-            let certificate = rcgen::CertificateParams::new([NAME.to_owned()])?.self_signed(&key)?;
-            Ok::<_, rcgen::Error>((certificate, key))
-        };
-        let (certificate, key) =
-            generate().map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;
-        Self::with(certificate.der().clone(), key.serialize_der().into())
+        let made = rcgen::generate_simple_self_signed([NAME.to_owned()]);
+        let made = made.map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;
+        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        Self::with(made.cert.der().clone(), key)
             .map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })
     }
 
