@@ -51,10 +51,15 @@ pub(crate) struct Tls {
 impl Tls {
     /// Creates the TLS client and server with a newly generated certificate.
     pub(crate) fn new() -> Result<Self, ClusterError> {
-        let made = rcgen::generate_simple_self_signed([NAME.to_owned()]);
-        let made = made.map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;
-        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        Self::with(made.cert.der().clone(), key)
+        let generate = || {
+            // The library's default is P-384, for which *ring* is many times slower.
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+            let certificate = rcgen::CertificateParams::new([NAME.to_owned()])?.self_signed(&key)?;
+            Ok::<_, rcgen::Error>((certificate, key))
+        };
+        let (certificate, key) =
+            generate().map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;
+        Self::with(certificate.der().clone(), key.serialize_der().into())
             .map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })
     }
 

@@ -32,11 +32,7 @@ fn a_seed_replays_the_same_trace() {
         || [("rolling-restart", "slow-net"), ("partition", "cut"), ("leave", "power")].into_iter();
     let scenarios = || {
         let point = |(seed, (operation, fault))| {
-            let mut scenario =
-                Sweep::draw(seed, operation, fault).point(2, mnemon_simulator::scenario::Target::Leader);
-            // Runs with this workload do not always repeat. The cause is unknown.
-            scenario.workloads.retain(|workload| *workload != mnemon_simulator::Workload::History);
-            scenario
+            Sweep::draw(seed, operation, fault).point(2, mnemon_simulator::scenario::Target::Leader)
         };
         (1..).zip(scenarios()).map(point)
     };
