@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use mnemon_testkit::scaled;
 
 use crate::cluster::{Cluster, ask, is_ready, refusal};
+use crate::history::feed;
 use crate::operator::get;
 use crate::partitioned_tables::size;
 use crate::process::{binary, finished, wait_until};
@@ -112,6 +113,24 @@ fn the_only_replica_serves_its_intact_tables_and_the_damaged_one_can_be_replaced
         }
         wait_until(|| !group.join(&file).exists());
     }
+}
+
+#[test]
+#[ignore = "a variation of another test: `just all` runs it"]
+fn a_feed_continues_on_another_replica_if_one_has_lost_its_history() {
+    const HISTORY_FILE: &str = "table-00000002";
+    let mut cluster = cluster("damaged_history", 3);
+    ["notes", "orders"].into_iter().for_each(|table| create(&cluster, table, "all"));
+    ask::<()>(&mut cluster.client(0), &["T.HISTORY", "orders"]).expect("the history is turned on");
+    let (_, cursor) = feed(cluster.node(0), "orders", "now");
+    (0..ROWS).for_each(|id| write(&cluster, 0, "orders", id, "paid"));
+    fill(&cluster, "notes");
+    let main = cluster.data(0).join("cluster");
+    wait_until(|| largest(&main, HISTORY_FILE).is_some());
+    cluster.stop(0);
+    damage(&main, HISTORY_FILE);
+    cluster.restart(0);
+    assert_eq!(feed(cluster.node(0), "orders", &cursor).0.len(), ROWS);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::data::place;
 use crate::process::{Running, binary_on, wait_until};
 
 /// The changes after a cursor, and the next cursor.
-fn feed(node: &Running, table: &str, after: &str) -> (Vec<Value>, String) {
+pub(crate) fn feed(node: &Running, table: &str, after: &str) -> (Vec<Value>, String) {
     let printed = done(node, &["ctl", "feed", table, "--after", after, "-o", "json"]);
     let mut lines =
         Vec::from_iter(printed.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON")));

@@ -209,12 +209,19 @@ async fn merge(
     wanted: usize,
     close_to: Stamp,
 ) -> Result<Merged, TableError> {
-    let answers = ask_some(table, |all| {
-        let share = wanted.div_ceil(all.len()).max(wanted.min(MIN_SHARE));
-        let limits = PageLimits { wanted: share, most: share.max(WHOLE_COMMIT) };
-        (all, Question::Changes { after: after.clone(), limits, close_to })
-    })
-    .await?;
+    let changes = |needs_all| {
+        ask_some(table, move |all| {
+            let share = wanted.div_ceil(all.len()).max(wanted.min(MIN_SHARE));
+            let limits = PageLimits { wanted: share, most: share.max(WHOLE_COMMIT) };
+            (all, Question::Changes { after: after.clone(), limits, close_to, needs_all })
+        })
+    };
+    let mut answers = changes(false).await?;
+    let first = Period::of_answers(&answers);
+    if first.epoch == epoch && *after < Position::after(first.start) {
+        // Another replica may have kept more, for example if this one has lost its file.
+        answers = changes(true).await.unwrap_or(answers);
+    }
     let period = Period::of_answers(&answers);
     period.check(table, epoch, after)?;
     let mut until = answers.iter().map(Answer::horizon).min().unwrap_or_default();

@@ -27,8 +27,9 @@ const LAYOUT_RETRIES: u32 = 3;
 /// Only append variants.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// The next closed changes. The replica first tries to close all stamps up to `close_to`.
-    Changes { after: Position, limits: PageLimits, close_to: Stamp },
+    /// The next closed changes. The replica first tries to close all stamps up to `close_to`. With `needs_all`, only a
+    /// replica that has kept every change after the position answers.
+    Changes { after: Position, limits: PageLimits, close_to: Stamp, needs_all: bool },
     /// The status, once there is a change above this stamp or some time has passed.
     Await(Stamp),
     /// The next rows as of a closed stamp, as insertions. Only a replica with the scan order in `after` answers.
@@ -56,7 +57,7 @@ impl Question {
 
     pub(super) const fn close_to(close_to: Stamp) -> Self {
         let after = Position { stamp: Stamp(u64::MAX), key: None };
-        Self::Changes { after, limits: PageLimits { wanted: 0, most: 0 }, close_to }
+        Self::Changes { after, limits: PageLimits { wanted: 0, most: 0 }, close_to, needs_all: false }
     }
 
     /// Asks for as many changes as an answer can hold.
@@ -65,6 +66,7 @@ impl Question {
             after,
             limits: PageLimits { wanted: usize::MAX, most: usize::MAX },
             close_to: Stamp::NONE,
+            needs_all: false,
         }
     }
 }
@@ -84,7 +86,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
 ///
 /// # Errors
 /// `NoHistory`; `Transforming` if the table no longer has this partition; `SnapshotExpired` if no reachable replica has
-/// the question's scan order.
+/// the question's scan order or changes.
 pub(crate) async fn ask(table: &Table, to: Destination, question: &Question) -> Result<Answer, TableError> {
     let none = || TableError::NoHistory(table.name());
     table.router.has_level(FormatLevel::SAFE_DEFAULTS).then_some(()).ok_or_else(none)?;
@@ -139,6 +141,11 @@ pub(crate) async fn answer(rows: &LocalTable, question: &[u8]) -> Result<Reply, 
     if answer.is_none() && rows.is_write_locked() && super::limits_of(rows).is_some() {
         // The history begins once the rows are unlocked.
         return Err(TableError::Transforming(rows.name()));
+    }
+    if let (Question::Changes { after, needs_all: true, .. }, Some(answer)) = (&question, &answer)
+        && *after < Position::after(answer.status.start)
+    {
+        return Ok(Reply::NoSession);
     }
     if !rows.id().is_shared() && rows.schema().storage().is_on_disc() {
         // A crash must not take back a change or a closed stamp.
