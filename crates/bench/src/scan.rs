@@ -20,7 +20,6 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use mnemon_store::{Expiry, Op, Scan, Store, StoreConfig, SystemClock, TableId, TableReplica, When};
 use mnemon_store::{Kind, TableOptions};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::clock;
 use crate::error::Error;
@@ -187,8 +186,7 @@ fn put(store: &Store, copy: &TableReplica, number: u64) -> Result<(), Error> {
 
 /// The CPU time of this thread, in nanoseconds.
 fn cpu_time() -> u64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
+    mnemon_platform::system::thread_cpu_time().map_or(0, |time| time.as_nanos() as u64)
 }
 
 /// The page faults of this thread so far.

@@ -4,7 +4,6 @@
 //! [`Launch`] holds the program and its arguments, so the measurements treat Mnemon and its peers alike.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -120,11 +119,10 @@ impl Server {
     }
 }
 
-/// A currently unused port.
+/// A port that stays reserved until the benchmarks end.
 pub(crate) fn free_port() -> Result<u16, Error> {
     let failed = |source| Error::Network { port: 0, what: "cannot find a free port", source };
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-    Ok(listener.local_addr().map_err(failed)?.port())
+    Ok(mnemon_platform::net::ReservedPort::new().map_err(failed)?.leak().port())
 }
 
 #[cfg(test)]

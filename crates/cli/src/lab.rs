@@ -336,7 +336,7 @@ impl Cluster {
     /// Starts a node. A new node joins through the first other node that is running.
     fn start(&mut self, number: usize) -> Result<(), CliError> {
         let others = self.machines.iter().filter(|machine| machine.number != number);
-        let join: Vec<String> = others.filter_map(|machine| machine.cluster.clone()).collect();
+        let join: Vec<String> = others.map(|machine| machine.cluster.address().to_string()).collect();
         let machine = &mut self.machines[number - 1];
         machine.start(&join)?;
         // A node cannot become ready without a quorum, so wait only if a majority of the nodes is running.
@@ -430,8 +430,7 @@ impl Cluster {
             let keys = machine.keys().map_or_else(|_| "-".to_owned(), |keys| keys.to_string());
             let cut_off =
                 if machine.cut_off.is_empty() { "-".to_owned() } else { machine.cut_off.join(", ") };
-            let connect =
-                machine.resp.map_or_else(String::new, |resp| format!("redis-cli -p {}", resp.port()));
+            let connect = format!("redis-cli -p {}", machine.resp.address().port());
             vec![name, machine.state.to_string(), role.to_owned(), keys, cut_off, connect]
         });
         let mut shown = table(&["node", "state", "role", "keys", "cut off from", "connect"], rows);

@@ -1,12 +1,14 @@
 //! TCP sockets and name resolution.
 
 mod listener;
+mod reserved_port;
 mod stream;
 
 use std::io;
 use std::net::SocketAddr;
 
 pub use listener::{BoundListener, TcpListener};
+pub use reserved_port::ReservedPort;
 pub use stream::{DetachedStream, TcpStream};
 
 use crate::simulation;

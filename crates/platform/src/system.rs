@@ -7,10 +7,12 @@ mod cgroup;
 mod run_queue;
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, UsageWho, getrlimit, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
 use parking_lot::{Mutex, MutexGuard};
+use rustix::time::{ClockId, clock_gettime};
 use sysinfo::{MemoryRefreshKind, Pid, Process, ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// The memory of the machine or of a cgroup, in bytes.
@@ -88,6 +90,12 @@ pub fn cpu_time() -> Option<CpuTime> {
 #[must_use]
 pub fn cpu_seconds() -> Option<f64> {
     cpu_time().map(|time| time.user_seconds + time.system_seconds)
+}
+
+/// The CPU time of the calling thread.
+#[must_use]
+pub fn thread_cpu_time() -> Option<Duration> {
+    unless_simulated(|| clock_gettime(ClockId::ThreadCPUTime).try_into().ok())
 }
 
 /// The time that threads were ready to run but had no CPU, including throttling by a cgroup. Only Linux reports it.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::time::{ClockId, clock_gettime};
+use mnemon_platform::system::thread_cpu_time;
 
 /// Why a script stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ fn micros(time: Duration) -> u64 {
 }
 
 fn thread_cpu_us() -> u64 {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).map_or(0, micros)
+    thread_cpu_time().map_or(0, micros)
 }
 
 impl Signals {

@@ -12,6 +12,7 @@
 //! - [`command_samples`] has an everyday use of each Redis command.
 //! - [`conformance`] defines the conformance suite.
 //! - [`formats`] pins the bytes of messages, and [`unpack_fixture`] copies a released version's data directory.
+//! - [`free_address`] reserves a port for a server.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
 //! - [`raise_file_limit`] allows enough open files for many nodes in one process.
@@ -33,6 +34,7 @@ mod late;
 mod machine_clock;
 mod open_files;
 mod pause;
+mod ports;
 mod scale;
 mod scratch;
 mod seed;
@@ -49,6 +51,7 @@ pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
 pub use open_files::raise_file_limit;
 pub use pause::Pause;
+pub use ports::free_address;
 pub use scale::scaled;
 pub use scratch::scratch_directory;
 pub use seed::{Random, Seed, cases};

@@ -44,7 +44,7 @@ pub(super) struct NodeView {
     pub(super) name: String,
     pub(super) state: State,
     pub(super) cut_off: Vec<String>,
-    pub(super) http: Option<SocketAddr>,
+    pub(super) http: SocketAddr,
     pub(super) pid: Option<u32>,
 }
 
@@ -128,7 +128,7 @@ impl Console {
     /// Connects to a running node, preferring the one with the fewest cut links.
     async fn connect_to_node(&self) -> Option<TcpStream> {
         let running =
-            |node: &NodeView| Some((node.cut_off.len(), node.http.filter(|_| node.state == State::Running)?));
+            |node: &NodeView| (node.state == State::Running).then_some((node.cut_off.len(), node.http));
         let mut nodes = Vec::from_iter(self.board.lock().nodes.iter().filter_map(running));
         nodes.sort_by_key(|(cuts, _)| *cuts);
         TcpStream::connect(&Vec::from_iter(nodes.into_iter().map(|(_, address)| address))[..]).await.ok()

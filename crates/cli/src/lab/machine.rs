@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use mnemon_http::api::{CutOff, Node, Nodes, Placement};
+use mnemon_platform::net::ReservedPort;
 use mnemon_resp::protocol::Reply;
 
 use crate::client::{Client, Server};
@@ -47,11 +48,11 @@ pub(super) struct Machine {
     pub(super) state: State,
     /// The nodes that this node is cut off from.
     pub(super) cut_off: Vec<String>,
-    pub(super) resp: Option<SocketAddr>,
-    pub(super) cluster: Option<String>,
+    pub(super) resp: ReservedPort,
+    pub(super) cluster: ReservedPort,
     /// Whether the lab has switched to the partitioned database.
     pub(super) is_partitioned: bool,
-    http: Option<String>,
+    http: ReservedPort,
     data: PathBuf,
     process: Option<Child>,
 }
@@ -91,20 +92,21 @@ impl Machine {
         let data = place.join(format!("n{number}"));
         let action = format!("create the directory {} (set TMPDIR to use another location)", data.display());
         std::fs::create_dir_all(&data).map_err(CliError::io(action))?;
+        let port = || ReservedPort::new().map_err(CliError::io(format!("find a free port for n{number}")));
         Ok(Self {
             number,
             state: State::Stopped,
             cut_off: Vec::new(),
-            resp: None,
-            cluster: None,
+            resp: port()?,
+            cluster: port()?,
             is_partitioned: false,
-            http: None,
+            http: port()?,
             data,
             process: None,
         })
     }
 
-    /// Starts the process on its previous addresses and waits until it is listening.
+    /// Starts the process and waits until it is listening.
     pub(super) fn start(&mut self, join: &[String]) -> Result<(), CliError> {
         if self.process.is_some() {
             return Err(CliError::Refused(format!(
@@ -120,19 +122,11 @@ impl Machine {
         {
             command.env_remove(name);
         }
-        let any = || "127.0.0.1:0".to_owned();
-        let http = self.http.as_ref().map_or_else(any, |http| http.replace("http://", ""));
-        let resp = self.resp.map_or_else(any, |resp| resp.to_string());
         command.args(["serve", "--lab", "--replace-after", "5"]);
         command.arg("--name").arg(format!("n{}", self.number)).arg("--data").arg(self.data.join("data"));
-        command.args([
-            "--resp",
-            &resp,
-            "--http",
-            &http,
-            "--cluster",
-            &self.cluster.clone().unwrap_or_else(any),
-        ]);
+        for (flag, port) in [("--resp", &self.resp), ("--http", &self.http), ("--cluster", &self.cluster)] {
+            command.arg(flag).arg(port.address().to_string());
+        }
         if !join.is_empty() {
             command.arg("--join").arg(join.join(","));
         }
@@ -145,18 +139,11 @@ impl Machine {
         let banner = process.stdout.take().map(BufReader::new).into_iter().flat_map(BufRead::lines);
         for line in banner {
             let line = line.map_err(CliError::io(format!("read the output of n{number}")))?;
-            let (name, value) = line.trim().split_once(' ').unwrap_or_default();
-            let value = value.trim();
-            match name {
-                "RESP" => self.resp = value.parse().ok(),
-                "cluster" => self.cluster = Some(value.to_owned()),
-                "HTTP" => self.http = Some(value.trim_end_matches("/healthz").to_owned()),
-                "stop" => {
-                    self.process = Some(process);
-                    self.state = State::Running;
-                    return if self.cut_off.is_empty() { Ok(()) } else { self.send_cut_list() };
-                }
-                _ => {}
+            // The last line of the banner says how to stop the node.
+            if line.trim().starts_with("stop ") {
+                self.process = Some(process);
+                self.state = State::Running;
+                return if self.cut_off.is_empty() { Ok(()) } else { self.send_cut_list() };
             }
         }
         let log = std::fs::read_to_string(log_path).unwrap_or_default();
@@ -236,7 +223,7 @@ impl Machine {
     }
 
     fn target(&self) -> Option<Target> {
-        self.http.as_ref().filter(|_| self.state == State::Running).map(|http| Target::at(http))
+        (self.state == State::Running).then(|| Target::at(&format!("http://{}", self.http_address())))
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -251,13 +238,13 @@ impl Machine {
 
     /// The node's client address, while it is running.
     pub(super) fn listen_address(&self) -> Option<NodeAddress> {
-        let resp = self.resp.filter(|_| self.state == State::Running)?;
+        let resp = (self.state == State::Running).then(|| self.resp.address())?;
         Some(NodeAddress { number: self.number, resp, is_partitioned: self.is_partitioned })
     }
 
     /// The node's HTTP address.
-    pub(super) fn http_address(&self) -> Option<SocketAddr> {
-        self.http.as_ref()?.strip_prefix("http://")?.parse().ok()
+    pub(super) fn http_address(&self) -> SocketAddr {
+        self.http.address()
     }
 
     /// Opens a RESP connection.

@@ -1,10 +1,12 @@
 //! The Erlang runtime as a peer of tests: a private EPMD, and an Elixir node that evaluates expressions.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
+
+use mnemon_testkit::free_address;
 
 use crate::process::{DEADLINE, wait_until};
 
@@ -38,8 +40,7 @@ pub(crate) struct Epmd {
 
 impl Epmd {
     pub(crate) fn start() -> Self {
-        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-        let address = address.expect("a port is free");
+        let address = free_address();
         let mut epmd = Command::new("epmd");
         epmd.args(["-port", &address.port().to_string(), "-address", "127.0.0.1"]).stderr(Stdio::null());
         let process = ChildGuard(epmd.spawn().expect("Erlang has it"));

@@ -1,10 +1,10 @@
 //! Three nodes as real processes: writes are replicated to all, and any node may be killed.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use mnemon_platform::net::ReservedPort;
+use mnemon_testkit::free_address;
 use redis::{Connection, ConnectionLike, RedisResult, Value, cmd};
-use tokio::net::TcpSocket;
 
 use crate::crash::connect;
 use crate::data::{kept_place, place};
@@ -24,13 +24,11 @@ pub(crate) struct Cluster {
     nodes: Vec<Option<Running>>,
     /// The cluster addresses of the nodes.
     addresses: Vec<String>,
-    /// The client addresses of the nodes.
-    clients: Vec<SocketAddr>,
+    /// The cluster and client ports, which the nodes keep through restarts.
+    ports: Vec<[ReservedPort; 2]>,
     /// Flags for nodes that join or restart.
     pub(crate) flags: Vec<String>,
     environment: Environment,
-    /// Sockets that are bound to the ports of stopped nodes.
-    reserved_ports: Vec<TcpSocket>,
 }
 
 /// Returns the environment of the node with this data directory.
@@ -54,26 +52,25 @@ impl Cluster {
 
     /// Creates a cluster in this directory, with extra environment variables for the nodes.
     pub(crate) fn found_in(place: PathBuf, flags: &[&str], environment: Environment) -> Self {
-        let data = place.join("n1");
-        let first = start_in(environment(&data), &data, "n1", "127.0.0.1:0", flags);
-        wait_until(|| is_ready(&first));
-        let addresses = vec![cluster_address(&first)];
-        let clients = vec![first.address()];
-        let (flags, reserved_ports) = Default::default();
-        Self { place, nodes: vec![Some(first)], addresses, clients, flags, environment, reserved_ports }
+        let (nodes, addresses, ports) = Default::default();
+        let mut cluster = Self { place, nodes, addresses, ports, flags: Vec::new(), environment };
+        cluster.add(flags);
+        cluster
     }
 
     /// Starts another node and waits until it has joined.
     pub(crate) fn join(&mut self) -> usize {
-        let name = format!("n{}", self.nodes.len() + 1);
-        let mut flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        flags.extend(["--join", &self.addresses[0]]);
-        let node = self.start(&name, "127.0.0.1:0", &flags);
-        self.addresses.push(cluster_address(&node));
-        self.clients.push(node.address());
-        self.nodes.push(Some(node));
-        wait_until(|| is_ready(self.node(self.nodes.len() - 1)));
-        self.nodes.len() - 1
+        let flags = [&self.flags[..], &["--join".to_owned(), self.addresses[0].clone()]].concat();
+        self.add(&flags)
+    }
+
+    fn add(&mut self, flags: &[impl AsRef<str>]) -> usize {
+        let (at, ports) = (self.nodes.len(), [(); 2].map(|()| ReservedPort::new().expect("a port is free")));
+        self.addresses.push(ports[0].address().to_string());
+        self.ports.push(ports);
+        self.nodes.push(Some(self.start(at, flags)));
+        wait_until(|| is_ready(self.node(at)));
+        at
     }
 
     pub(crate) fn node(&self, at: usize) -> &Running {
@@ -91,23 +88,12 @@ impl Cluster {
 
     pub(crate) fn kill(&mut self, at: usize) {
         drop(self.nodes[at].take().map(Running::stop));
-        self.reserve_ports(at);
     }
 
     /// Stops a node gracefully and returns its log.
     pub(crate) fn stop(&mut self, at: usize) -> String {
         self.node(at).signal("TERM");
-        let log = self.nodes[at].take().expect("it runs").end().1;
-        self.reserve_ports(at);
-        log
-    }
-
-    /// Keeps the system from assigning a stopped node's ports to another process.
-    fn reserve_ports(&mut self, at: usize) {
-        if cfg!(target_os = "linux") {
-            let addresses = self.addresses[at].parse().into_iter().chain([self.clients[at]]);
-            self.reserved_ports.extend(addresses.flat_map(reserve));
-        }
+        self.nodes[at].take().expect("it runs").end().1
     }
 
     /// Restarts a killed node. It needs only its old address to rejoin.
@@ -125,17 +111,13 @@ impl Cluster {
 
     /// Starts a killed node without waiting until it is ready.
     pub(crate) fn restart_without_waiting(&mut self, at: usize) {
-        let name = format!("n{}", at + 1);
-        let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        // Keep the client address too.
-        let resp = self.clients[at].to_string();
-        let flags = [&flags[..], &["--resp", &resp]].concat();
-        self.nodes[at] = Some(self.start(&name, &self.addresses[at], &flags));
+        self.nodes[at] = Some(self.start(at, &self.flags));
     }
 
-    fn start(&self, name: &str, address: &str, flags: &[&str]) -> Running {
-        let data = self.place.join(name);
-        start_in((self.environment)(&data), &data, name, address, flags)
+    fn start(&self, at: usize, flags: &[impl AsRef<str>]) -> Running {
+        let (data, resp) = (self.data(at), self.ports[at][1].address().to_string());
+        let flags = Vec::from_iter(flags.iter().map(AsRef::as_ref).chain(["--resp", &resp]));
+        start_in((self.environment)(&data), &data, &format!("n{}", at + 1), &self.addresses[at], &flags)
     }
 
     /// Cuts a node off from exactly these nodes, without notifying them. With `one_way`, they still receive
@@ -194,25 +176,6 @@ fn start_in(
 pub(crate) fn cluster_address(node: &Running) -> String {
     let line = node.banner().lines().find_map(|line| line.trim().strip_prefix("cluster "));
     line.expect("the banner has the address").trim().to_owned()
-}
-
-/// Keeps the system from assigning a port. The socket does not listen, so connections are refused, and Linux lets a
-/// server bind the port.
-fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
-}
-
-/// A port for a server that starts later. On Linux, it stays reserved until the tests end.
-pub(crate) fn free_port() -> u16 {
-    let socket = reserve((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
-    let port = socket.local_addr().expect("it is bound").port();
-    if cfg!(target_os = "linux") {
-        std::mem::forget(socket);
-    }
-    port
 }
 
 /// Whether `/readyz` passes. Tests poll this, so it does not start `mnemon check ready`.
@@ -425,7 +388,7 @@ fn clients_of_all_nodes_share_databases_and_messages() {
 
 #[test]
 fn nodes_that_start_together_found_one_cluster() {
-    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let addresses = [(); 3].map(|()| free_address().to_string());
     let (place, list) = (place("started_together"), addresses.join(","));
     let nodes: Vec<Running> = addresses
         .iter()

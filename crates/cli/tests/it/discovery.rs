@@ -1,6 +1,6 @@
 //! Nodes that find their cluster through a file of addresses.
 
-use std::net::TcpListener;
+use mnemon_testkit::free_address;
 
 use crate::cluster::{ask, cluster_address, is_ready, start};
 use crate::crash::connect;
@@ -14,9 +14,7 @@ fn founding_nodes_check_discovered_addresses_for_a_cluster() {
     let found = place.join("found");
     std::fs::create_dir_all(&place).unwrap();
     let start_two = |names: [&str; 2]| {
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let listeners = [free(), free()];
-        let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
+        let addresses = [(); 2].map(|()| free_address().to_string());
         // Service discovery also returns the starting nodes themselves, so add them to the file. List them as
         // `localhost`, which differs from the addresses given to `--join`.
         let known = std::fs::read_to_string(&found).unwrap_or_default();

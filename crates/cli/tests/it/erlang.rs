@@ -1,8 +1,9 @@
 //! Runs the session of `docs/reference/erlang.md` in a real Elixir node against three nodes, one of which is killed partway.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use mnemon_testkit::free_address;
 
 use crate::beam::{Elixir, Epmd, NO_BUSY_WAIT, has_program};
 use crate::cluster::Cluster;
@@ -119,8 +120,7 @@ fn a_node_with_its_own_epmd_and_a_cookie_from_the_environment_needs_nothing_else
     if !has_program("erl") {
         return;
     }
-    let epmd =
-        TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port is free");
+    let epmd = free_address();
     let mut command = serving(binary(), &place("own-epmd"));
     command.envs([
         ("MNEMON_ERLANG", "n1@127.0.0.1"),

@@ -7,7 +7,9 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::cluster::{Cluster, free_port};
+use mnemon_testkit::free_address;
+
+use crate::cluster::Cluster;
 use crate::data::place;
 use crate::http::request;
 use crate::process::{Running, binary, binary_on, finished, wait_until};
@@ -253,7 +255,7 @@ fn another_node_takes_over_a_fetch_from_a_killed_node() {
 #[test]
 fn a_redis_channel_invalidates_cached_responses() {
     let (address, hits) = origin();
-    let port = free_port();
+    let port = free_address().port();
     let redis = format!("redis://127.0.0.1:{port}");
     let node = Running::start(binary_on(&place("fetch-follow")).args([
         "--http",

@@ -37,7 +37,8 @@ fn a_rolling_restart_takes_each_node_once_the_leader_last_and_waits_until_it_is_
         wait_until(|| lab.ask(&format!("POST /api/v1/rolling-restart/{next}")).0);
         let (_, audit) = lab.ask("GET /api/v1/audit");
         assert!(audit.to_string().contains(&format!("restart {next}")), "{audit}");
-        assert!(lab.ask(&format!("POST /api/v1/lab/nodes/{next}/restart")).0);
+        let (has_restarted, reply) = lab.ask(&format!("POST /api/v1/lab/nodes/{next}/restart"));
+        assert!(has_restarted, "{reply}");
         restarted.push(next);
     }
     assert_eq!((restarted.len(), restarted.last().map(String::as_str)), (3, leader["name"].as_str()));

@@ -11,6 +11,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
+use mnemon_testkit::free_address;
+
 use crate::backup::{done, refused, start};
 use crate::cluster_backups::list;
 use crate::data::place;
@@ -71,8 +73,7 @@ fn an_encrypted_backup_is_restored_only_with_its_key() {
 fn start_seaweedfs(directory: &Path) -> (Running, String) {
     let program =
         std::env::var_os("MNEMON_SEAWEEDFS").expect("MNEMON_SEAWEEDFS must name the program `weed`");
-    let listeners = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("there is a free port"));
-    let ports = listeners.map(|listener| listener.local_addr().expect("it is bound").port());
+    let ports = [(); 8].map(|()| free_address().port());
     let mut command = Command::new(program);
     command.current_dir(directory).envs(CREDENTIALS).args([
         "server",

@@ -4,10 +4,11 @@ use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 
+use mnemon_testkit::free_address;
 use redis::cluster::ClusterClient;
 use redis::{AsyncCommands as _, Connection};
 
-use crate::cluster::{Cluster, ask, free_port, refusal};
+use crate::cluster::{Cluster, ask, refusal};
 use crate::process::wait_until;
 
 /// Whether the command succeeds.
@@ -104,7 +105,7 @@ fn a_keyless_script_cannot_span_partitions(cluster_port: &mut Connection) {
 #[test]
 #[ignore = "slow: `just slow` and CI run it"]
 fn redis_cluster_clients_survive_a_kill_and_a_join() {
-    let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
+    let ports: Vec<u16> = (0..4).map(|_| free_address().port()).collect();
     let flags = |at: usize| {
         let address = format!("127.0.0.1:{}", ports[at]);
         ["--resp-cluster", &address, "--replace-after", "2"].map(str::to_owned).to_vec()

@@ -1,8 +1,8 @@
 //! Imports from Redis: from an RDB file, and from a running server while programs write to it.
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
+use mnemon_testkit::free_address;
 use redis::Commands as _;
 
 use crate::backup::{done, refused, start};
@@ -22,9 +22,7 @@ impl Redis {
     }
 
     pub(crate) fn start_with(flags: &[&str]) -> Option<Self> {
-        let free = TcpListener::bind(("127.0.0.1", 0)).expect("a port is free");
-        let port = free.local_addr().expect("it has one").port();
-        drop(free);
+        let port = free_address().port();
         let started = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--requirepass", "s@fe"])
             .args(["--repl-diskless-sync-delay", "0"])
@@ -262,7 +260,7 @@ fn an_import_from_redis_fails_if_the_key_counts_differ_without_a_reason() {
 fn a_node_of_a_redis_cluster_is_imported_only_as_one_shard() {
     let data = place("redis-shard");
     let node = start(&data);
-    let bus = TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port().to_string();
+    let bus = free_address().port().to_string();
     let config = data.join("nodes.conf");
     let flags = [
         "--cluster-enabled",

@@ -4,6 +4,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
+use mnemon_testkit::free_address;
+
 use crate::operator::get;
 use crate::process::wait_until;
 use crate::process::{DEADLINE, Running, binary, finished};
@@ -143,10 +145,10 @@ fn help_and_version_go_to_stdout_with_status_0() {
 #[test]
 fn a_signal_ends_it_cleanly() {
     for signal in ["TERM", "INT"] {
-        let node = Running::start(binary().args(["--resp", "127.0.0.1:0", "--log-format", "json"]));
+        let address = free_address();
+        let node = Running::start(binary().args(["--resp", &address.to_string(), "--log-format", "json"]));
         let mut client = node.connect();
         client.ask("SET a 1", "+OK\r\n");
-        let address = node.address();
         node.signal(signal);
         let (status, log) = node.end();
         assert_eq!(status.code(), Some(0), "SIG{signal}: {log}");

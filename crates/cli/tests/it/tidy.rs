@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("disc", &["platform"]),
     ("otp", &[]),
     ("tls", &[]),
-    ("script", &[]),
+    ("script", &["platform"]),
     ("links", &["platform", "tls"]),
     ("etf", &["term"]),
     ("distribution", &["otp"]),
@@ -98,7 +98,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("testkit", &["disc", "store", "table", "term"]),
+    ("testkit", &["disc", "platform", "store", "table", "term"]),
     (
         "simulator",
         &[
@@ -128,6 +128,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "mnemon",
             "node",
             "otp",
+            "platform",
             "resp",
             "servers",
             "table",

@@ -1,15 +1,15 @@
 //! A server with an EPMD, and Erlang nodes that run a script against it.
 
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_erlang::{Cookie, ErlangConfig, ErlangServer, Everything, Rights};
 use mnemon_otp::{Supervisor, System};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
+use mnemon_testkit::free_address;
 
 /// A timeout that no wait in a passing test reaches. The longest script needs 15 seconds of CPU time, and shares
 /// its core with other tests.
@@ -30,20 +30,7 @@ pub(crate) struct Epmd {
 impl Epmd {
     /// Returns `None` if Erlang is not installed.
     pub(crate) async fn start() -> Option<Self> {
-        // Two tests may be given the same port, and one would then take the other's EPMD for its own.
-        static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-        loop {
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-            let port = listener.local_addr().expect("it listens").port();
-            drop(listener);
-            if !TAKEN.lock().expect("no test panics with it").insert(port) {
-                continue;
-            }
-            let mut epmd = Self::start_at(port).await?;
-            if !epmd.has_exited() {
-                return Some(epmd);
-            }
-        }
+        Self::start_at(free_address().port()).await
     }
 
     pub(crate) async fn start_at(port: u16) -> Option<Self> {
@@ -55,14 +42,9 @@ impl Epmd {
             assert!(!is_required, "Erlang is required, and epmd is missing");
             return None;
         };
-        let mut epmd = Self { process, address };
-        wait_until(async || epmd.has_exited() || tokio::net::TcpStream::connect(address).await.is_ok()).await;
+        let epmd = Self { process, address };
+        wait_until(async || tokio::net::TcpStream::connect(address).await.is_ok()).await;
         Some(epmd)
-    }
-
-    /// EPMD exits if another socket has taken its port, and that socket may not be listening.
-    fn has_exited(&mut self) -> bool {
-        self.process.try_wait().expect("it can be asked").is_some()
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mnemon::Clock;
 use mnemon_http_cache::{AnswerStore, Claim, FetchError, HttpCache, Kept, Source, StoreFuture};
-use tokio::net::TcpListener;
+use mnemon_testkit::free_address;
 
 use crate::cache;
 use crate::origin::Origin;
@@ -59,7 +59,7 @@ async fn forbidden_hosts_are_never_contacted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unreachable_origin_is_named_in_the_error() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let closed = free_address();
     let (cache, _node) = cache(HttpCache::builder()).await;
     let failed = cache.get(&format!("http://{closed}/")).await.unwrap_err();
     assert!(matches!(failed, FetchError::Unreachable { .. }), "{failed}");

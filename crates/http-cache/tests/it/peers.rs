@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use mnemon_testkit::free_address;
+
 /// The user that Postgres runs as, because it refuses to run as root.
 const NOBODY: u32 = 65_534;
 
@@ -17,18 +19,6 @@ fn is_missing(what: &str) {
     {
         eprintln!("skipped: {what} is not installed");
     }
-}
-
-/// Linux lets a server bind the port while the socket keeps other tests from getting it.
-fn free_port() -> u16 {
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let port = socket.local_addr().unwrap().port();
-    if cfg!(target_os = "linux") {
-        std::mem::forget(socket);
-    }
-    port
 }
 
 /// A child process that is killed when the test ends.
@@ -48,7 +38,7 @@ pub(crate) struct Redis {
 
 impl Redis {
     pub(crate) fn start() -> Option<Self> {
-        let mut redis = Self { port: free_port(), process: None };
+        let mut redis = Self { port: free_address().port(), process: None };
         redis.restart().then_some(redis)
     }
 
@@ -108,7 +98,7 @@ impl Postgres {
             is_missing("postgres");
             return None;
         };
-        let (port, place) = (free_port(), std::env::temp_dir());
+        let (port, place) = (free_address().port(), std::env::temp_dir());
         let place = place.join(format!("mnemon-postgres-{}-{port}", std::process::id()));
         std::fs::create_dir(&place).unwrap();
         let data = place.join("data");

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use mnemon::{Error, Node, Placement, Storage, Table};
+use mnemon_testkit::free_address;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster::{cluster, stop};
@@ -94,8 +95,7 @@ async fn a_ram_table_survives_until_its_last_replica_stops() {
     // After all nodes have stopped, the table exists but is empty.
     let names: Vec<String> = nodes.iter().map(|node| node.name().to_owned()).collect();
     stop(nodes).await;
-    let free = [0; 3].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)).unwrap());
-    let free = free.map(|listener| listener.local_addr().unwrap());
+    let free = [(); 3].map(|()| free_address());
     let start = |at: usize| {
         let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("ram_survivor").join(&names[at]);
         let builder = Node::builder().name(&names[at]).data(place).secret("of these tests");

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mnemon::Node;
+use mnemon_testkit::free_address;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, block_in_place};
@@ -112,19 +113,10 @@ impl Replica {
     }
 }
 
-/// Reserves a port. A node can still listen on it, because this socket does not.
-fn reserve_port() -> TcpSocket {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind(ANY_PORT.parse().unwrap()).unwrap();
-    socket
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: `just slow` and CI run it"]
 async fn no_request_fails_and_no_field_is_lost_in_a_deployment() {
-    let (data, ports) = (directory("service"), [(); 3].map(|()| reserve_port()));
-    let peers = ports.each_ref().map(|port| port.local_addr().unwrap());
+    let (data, peers) = (directory("service"), [(); 3].map(|()| free_address()));
     let founders = (0..3).map(|number| Replica::start(&data, number, Release::First, peers[number], &peers));
     let (mut replicas, mut visits) = (VecDeque::from(join_all(founders).await), Vec::new());
 

@@ -1,8 +1,10 @@
 //! A Redis server started for the test.
 
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
+
+use mnemon_testkit::free_address;
 
 pub(super) struct Redis {
     child: Child,
@@ -12,21 +14,15 @@ pub(super) struct Redis {
 impl Redis {
     /// Starts a server without persistence. Returns `None` if Redis is not installed and not required.
     pub(super) fn start() -> Option<Self> {
-        // Redis cannot choose a port itself, and another test may take the free one first.
-        for _ in 0..10 {
-            let mut redis = Self::spawn()?;
-            let mut lines = BufReader::new(redis.child.stdout.take().unwrap()).lines();
-            if lines.any(|line| line.is_ok_and(|line| line.contains("Ready to accept connections"))) {
-                return Some(redis);
-            }
-        }
-        panic!("redis-server exited at startup on ten different ports");
+        let mut redis = Self::spawn()?;
+        let mut lines = BufReader::new(redis.child.stdout.take().unwrap()).lines();
+        let is_ready = lines.any(|line| line.is_ok_and(|line| line.contains("Ready to accept connections")));
+        assert!(is_ready, "redis-server exited at startup");
+        Some(redis)
     }
 
     fn spawn() -> Option<Self> {
-        let free = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let addr = free.local_addr().unwrap();
-        drop(free);
+        let addr = free_address();
         let port = addr.port().to_string();
         let arguments = ["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
         let started = Command::new("redis-server")
