@@ -81,22 +81,18 @@ impl History {
         Self { header, changes: ChangeLog::default(), is_full: false, saved: header.newest }
     }
 
-    /// Adds the changes above its start, in place of any with the same stamp and key. That is fastest if they are in order.
+    /// Adds the changes above its start, in place of any with the same stamp and key.
     fn add_all(&mut self, changes: &[Change]) {
-        let mut last: Option<&Change> = None;
-        for change in changes {
-            self.header.newest = self.header.newest.max(change.stamp);
-            if change.stamp > self.header.start {
-                // This saves decoding the key of the log's last change.
-                if last.is_some_and(|last| (last.stamp, last.key()) < (change.stamp, change.key())) {
-                    self.changes.push(change);
-                    last = Some(change);
-                } else if self.changes.insert(change) {
-                    last = Some(change);
-                }
-                self.trim_bytes();
-            }
-        }
+        let is_in_order = |one: &Change, next: &Change| (one.stamp, one.key()) < (next.stamp, next.key());
+        changes.chunk_by(is_in_order).for_each(|run| self.add_in_order(run));
+    }
+
+    /// Like `add_all`, for changes that are ordered by stamp and key.
+    fn add_in_order(&mut self, changes: &[Change]) {
+        let Some(last) = changes.last() else { return };
+        self.header.newest = self.header.newest.max(last.stamp);
+        self.changes.insert(&changes[changes.partition_point(|change| change.stamp <= self.header.start)..]);
+        self.trim_bytes();
     }
 
     fn trim_bytes(&mut self) {

@@ -274,7 +274,7 @@ impl RowGuard<'_, '_> {
         if self.context.recording.is_some() { self.apply_recorded(op) } else { self.apply_reported(op) }
     }
 
-    #[cold]
+    #[inline(never)]
     fn apply_recorded(&mut self, op: &Op<'_>) -> Result<Outcome, OpError> {
         if op.is_read() || !self.copy.history.is_recording() {
             return self.apply_reported(op);

@@ -36,7 +36,7 @@ enum ValueImage<'a> {
 }
 
 impl<'a> RowImage<'a> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn of(row: &'a Row) -> Self {
         let value = row.to_collection().map_or_else(|| ValueImage::Bytes(row.body()), ValueImage::Collection);
         Self { version: row.version(), expires_at: row.expires_at(), key: row.key(), value }

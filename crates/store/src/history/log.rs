@@ -146,6 +146,20 @@ impl Chunk {
         bytes
     }
 
+    /// Appends changes until the chunk is full, and returns their memory.
+    fn fill(&mut self, changes: &mut std::slice::Iter<'_, Change>) -> usize {
+        let before = self.bytes;
+        for change in changes {
+            self.insert(self.slots.len(), change);
+            if self.bytes >= CHUNK_BYTES {
+                self.images.shrink_to_fit();
+                self.slots.shrink_to_fit();
+                break;
+            }
+        }
+        self.bytes - before
+    }
+
     /// An empty chunk with room for similar changes.
     fn successor(&self) -> Self {
         let room = |used: usize| used + used / 16;
@@ -171,34 +185,30 @@ impl ChangeLog {
         self.bytes as u64
     }
 
-    /// Adds a change, in place of any with the same stamp and key. Its stamp must be above the trimmed ones. Returns
-    /// whether it is the last change.
-    pub(super) fn insert(&mut self, change: &Change) -> bool {
-        let is_before = |kept: KeptChange<'_>| kept.is_before(change.stamp, |key| key < change.key());
-        let is_last = self.chunks.back().is_none_or(|last| is_before(last.last()));
-        if is_last {
-            self.push(change)
-        } else {
-            self.insert_at(self.find(is_before), change)
+    /// Adds changes that are in order, in place of any with the same stamp and key. Their stamps must be above the
+    /// trimmed ones.
+    pub(super) fn insert(&mut self, mut changes: &[Change]) {
+        while let [change, rest @ ..] = changes {
+            let is_before = |kept: KeptChange<'_>| kept.is_before(change.stamp, |key| key < change.key());
+            if self.chunks.back().is_none_or(|last| is_before(last.last())) {
+                return self.append(changes.iter());
+            }
+            self.insert_at(self.find(is_before), change);
+            changes = rest;
         }
-        is_last
     }
 
-    /// Adds a change that follows all others.
-    pub(super) fn push(&mut self, change: &Change) {
-        match self.chunks.back_mut() {
-            Some(last) if last.bytes < CHUNK_BYTES => {
-                let last = Arc::make_mut(last);
-                self.bytes += last.insert(last.slots.len(), change);
-                if last.bytes >= CHUNK_BYTES {
-                    last.images.shrink_to_fit();
-                    last.slots.shrink_to_fit();
+    fn append(&mut self, mut changes: std::slice::Iter<'_, Change>) {
+        while changes.len() > 0 {
+            match self.chunks.back_mut() {
+                Some(last) if last.bytes < CHUNK_BYTES => {
+                    self.bytes += Arc::make_mut(last).fill(&mut changes)
                 }
-            }
-            full => {
-                let mut chunk = full.map_or_else(Chunk::default, |full| full.successor());
-                self.bytes += chunk.insert(0, change);
-                self.chunks.push_back(Arc::new(chunk));
+                full => {
+                    let mut chunk = full.map_or_else(Chunk::default, |full| full.successor());
+                    self.bytes += chunk.fill(&mut changes);
+                    self.chunks.push_back(Arc::new(chunk));
+                }
             }
         }
     }
@@ -291,9 +301,10 @@ mod tests {
             let (stamp, key) =
                 (Stamp((start + 1).max(step - random.below(late + 1).min(step))), [random.below(4) as u8]);
             let value = vec![7; random.pick(&[1, 300, 300, 900, 3_000])];
-            let new = Some(Row::bytes(step, None, &key, &value));
-            log.insert(&Change { stamp, cause: Cause::Write, old: None, new });
-            model.insert((stamp, key.to_vec()), step);
+            let keys = key[0]..key[0] + random.pick(&[1, 1, 1, 3]);
+            let new = keys.clone().map(|key| Some(Row::bytes(step, None, &[key], &value)));
+            log.insert(&Vec::from_iter(new.map(|new| Change { stamp, cause: Cause::Write, old: None, new })));
+            model.extend(keys.map(|key| ((stamp, vec![key]), step)));
             if random.chance(1) {
                 start = step.min(start + random.below(170));
                 while log.remove_oldest_if(|stamp| stamp.0 <= start).is_some() {}

@@ -20,9 +20,16 @@ const MAX_CLEARED_ROWS: usize = 100_000;
 /// The changes of a commit that involves a table with history.
 pub(crate) struct Recording {
     pub(crate) stamp: Stamp,
-    changes: SmallVec<(TableId, Change), 1>,
+    changes: SmallVec<Recorded, 1>,
     /// The tables whose rows were replaced without changes.
     replaced: Vec<TableId>,
+}
+
+struct Recorded {
+    table: TableId,
+    /// The key's first bytes, padded with zeros. They usually decide a comparison, and need no call of `memcmp`.
+    prefix: u128,
+    change: Change,
 }
 
 impl Recording {
@@ -31,7 +38,10 @@ impl Recording {
     }
 
     pub(crate) fn push(&mut self, table: TableId, cause: Cause, old: Option<Row>, new: Option<Row>) {
-        self.changes.push((table, Change { stamp: self.stamp, cause, old, new }));
+        let (change, mut prefix) = (Change { stamp: self.stamp, cause, old, new }, [0; _]);
+        let length = change.key().len().min(prefix.len());
+        prefix[..length].copy_from_slice(&change.key()[..length]);
+        self.changes.push(Recorded { table, prefix: u128::from_be_bytes(prefix), change });
     }
 
     /// Notes that all rows of a table are replaced.
@@ -74,13 +84,16 @@ impl Recording {
     /// Adds the changes of one table to its history. A change above `max_bytes` could not be sent to a reader.
     pub(crate) fn add_to(&mut self, copy: &TableReplica, max_bytes: usize) {
         let is_replaced = self.replaced.contains(&copy.id());
-        if !is_replaced && self.changes.iter().all(|(table, _)| *table != copy.id()) {
+        if !is_replaced && self.changes.iter().all(|recorded| recorded.table != copy.id()) {
             return;
         }
-        self.changes.sort_by(|(_, one), (_, other)| one.key().cmp(other.key()));
-        let mut net = SmallVec::<Change, 1>::with_capacity(self.changes.len());
-        for (_, change) in self.changes.extract_if(.., |(table, _)| *table == copy.id()) {
-            match net.last_mut().filter(|last| last.key() == change.key()) {
+        self.changes.sort_by(|one, other| {
+            one.prefix.cmp(&other.prefix).then_with(|| one.change.key().cmp(other.change.key()))
+        });
+        let (mut net, mut last_prefix) = (SmallVec::<Change, 1>::with_capacity(self.changes.len()), 0);
+        for Recorded { prefix, change, .. } in self.changes.extract_if(.., |of| of.table == copy.id()) {
+            let may_repeat = std::mem::replace(&mut last_prefix, prefix) == prefix;
+            match net.last_mut().filter(|last| may_repeat && last.key() == change.key()) {
                 Some(last) if last.old.is_none() && change.new.is_none() => drop(net.pop()),
                 Some(last) => (last.cause, last.new) = (change.cause, change.new),
                 None => net.push(change),
@@ -94,7 +107,7 @@ impl Recording {
             if is_replaced || net.iter().any(|change| change.memory() > max_bytes) {
                 history.lose_until(self.stamp);
             } else {
-                history.add_all(&net);
+                history.add_in_order(&net);
             }
         });
     }
@@ -111,7 +124,7 @@ impl Store {
     }
 
     /// Makes the changes of a commit visible. The caller still holds the sequencer and the locks of the rows.
-    #[cold]
+    #[inline(never)]
     pub(crate) fn finish_recording(&self, recording: &mut Recording, copies: &[&TableReplica]) {
         copies.iter().for_each(|copy| recording.add_to(copy, self.limits().change_bytes()));
         self.last_stamp.raise(recording.stamp);
