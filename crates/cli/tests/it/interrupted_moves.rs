@@ -38,7 +38,8 @@ fn fill(cluster: &Cluster, table: &str, rows: usize, row_bytes: usize) {
     for id in 0..rows {
         pipeline.cmd("T.WRITE").arg(table).arg(format!(r#"{{"id":{id},"v":"{value}"}}"#)).ignore();
     }
-    pipeline.query::<()>(&mut cluster.client(0)).expect("the rows are written");
+    // A slow disk can outlast the short `--quorum-wait`.
+    wait_until(|| pipeline.query::<()>(&mut cluster.client(0)).is_ok());
 }
 
 /// Sends a command to the first node without waiting for the reply.
@@ -128,7 +129,7 @@ fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards
 #[ignore = "slow: `just slow` and CI run it"]
 fn a_local_table_accepts_writes_again_after_a_cut_while_it_was_being_replicated() {
     let cluster = cluster("cut_local_mover", 3);
-    create(&cluster, "orders", &[]);
+    create(&cluster, "orders", &["COPIES", "local"]);
     fill(&cluster, "orders", 20_000, 200);
     let moving = begin(&cluster, &["T.PLACE", "orders", "COPIES", "all"]);
     wait_for_copying(&cluster, &moving);
