@@ -97,6 +97,12 @@ impl GroupCopy {
     pub(crate) fn expects_removal(&self) -> bool {
         self.removable_until.lock().is_some_and(|until| Instant::now() < until)
     }
+
+    /// Whether an announced removal may have happened unseen. After its time has passed, this is true once more.
+    pub(crate) fn take_removal_doubt(&self) -> bool {
+        let mut until = self.removable_until.lock();
+        until.take_if(|until| *until <= Instant::now()).is_some() || until.is_some()
+    }
 }
 
 impl GroupLinks {

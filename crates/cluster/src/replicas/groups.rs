@@ -384,8 +384,8 @@ impl GroupController {
     pub(crate) async fn was_removed(&self, copy: &GroupCopy, is_wanted: bool) -> bool {
         let (group, number) = (copy.links.group(), copy.member.membership().member);
         let silence_ms = copy.member.without_leader_ms();
-        let has_seen_removal = copy.member.status().borrow().was_removed(number);
-        if is_wanted && !has_seen_removal && silence_ms.is_none_or(|silence_ms| silence_ms < SILENCE_MS) {
+        let is_in_doubt = copy.take_removal_doubt() || copy.member.status().borrow().was_removed(number);
+        if is_wanted && !is_in_doubt && silence_ms.is_none_or(|silence_ms| silence_ms < SILENCE_MS) {
             return false;
         }
         let request = encode(&Request::IsMember { group, number });
