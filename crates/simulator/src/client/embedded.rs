@@ -83,6 +83,7 @@ fn failure(error: TableError) -> Failure {
         TableError::NoCopy { .. } => Failure::new("NOCOPY", error),
         TableError::CrossGroup(_) => Failure::new("CROSSGROUP", error),
         TableError::CrossPartition(_) => Failure::new("CROSSSLOT", error),
+        TableError::Store(mnemon_store::StoreError::TooLarge { .. }) => Failure::new("TOOLARGE", error),
         _ => Failure::new("ERR", error),
     }
 }

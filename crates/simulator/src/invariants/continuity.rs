@@ -47,7 +47,11 @@ pub(crate) fn check(
     // The holder of an explicit lock stops with its node, unlike an Erlang client, and others then wait for its lease.
     let may_wait_for_lease = scenario.workloads.contains(&Workload::Locks)
         && (has_restarts || kinds().any(|kind| kind == "leave"));
-    if is_graceful && is_covered && !is_expected && !lacks_index && !may_wait_for_lease {
+    // A bank's commit lists the rows that it has searched, which a small message may not hold.
+    let is_too_large = failure.code == "TOOLARGE"
+        && scenario.settings.max_message_bytes.is_some()
+        && matches!(workload, Workload::Bank | Workload::Locks);
+    if is_graceful && is_covered && !is_expected && !lacks_index && !may_wait_for_lease && !is_too_large {
         let message = format!(
             "{workload:?} via {}, begun at {began_ms} ms, has failed: {failure}",
             machine::name(node)

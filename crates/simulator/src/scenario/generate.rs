@@ -44,8 +44,7 @@ impl Scenario {
         // Level 18 has no pieces.
         let has_small_messages = seed % 7 < 3 && is_quick && !scenario.settings.start_on_old_version;
         // A history has each row several times, and grows for as long as a transfer takes.
-        let is_large =
-            scenario.workloads.contains(&Workload::History) && (max_latency_ms > 1 || row_bytes > 100);
+        let is_large = scenario.workloads.contains(&Workload::History);
         // The model expects eventual rows on the other nodes within a second.
         let is_urgent = initial_rows > 100 && scenario.tables.iter().any(|table| table.placement.is_eventual);
         let bytes = (16 << 10).max(80 * row_bytes) * if is_large || is_urgent { 8 } else { 1 };
