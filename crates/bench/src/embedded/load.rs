@@ -214,7 +214,8 @@ impl<'o> TransactionsPhase<'o> {
     }
 }
 
-async fn transact(node: &Node, table: &Table<Counter>, key: i64) -> Result<(), TableError> {
+/// Increments a counter in a transaction.
+pub(super) async fn transact(node: &Node, table: &Table<Counter>, key: i64) -> Result<(), TableError> {
     node.transaction(|tx: Transaction| async move {
         let (_, count) = tx.read(table, &key).await?.ok_or_else(missing)?;
         tx.write(table, &(key, count + 1)).await
