@@ -177,7 +177,7 @@ fn the_operator_continues_from_the_only_intact_replica_of_three() {
         wait_for_redundancy(&cluster, 0);
         fill(&cluster, "orders");
         (0..3).for_each(|at| wait_for_snapshot(&cluster.data(at).join(directory)));
-        assert!(has_rows(&cluster, 1, "orders", ROWS));
+        wait_until(|| has_rows(&cluster, 1, "orders", ROWS));
         [0, 2].into_iter().for_each(|at| cluster.kill(at));
         let file = damage(&cluster.data(0).join(directory), "table-");
         damage(&cluster.data(2).join(directory), "manifest-");

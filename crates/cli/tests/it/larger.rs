@@ -52,8 +52,8 @@ pub(crate) fn resident_bytes(node: &Running, figure: &str) -> u64 {
 
 fn start(data: &std::path::Path) -> (Running, Connection) {
     let mut command = binary_on(data);
-    // Memory cached by the allocator varies between runs and hides the actual use.
-    command.env("MIMALLOC_PURGE_DELAY", "0");
+    // The allocator's cached memory and partly used huge pages vary between runs, and hide the actual use.
+    command.env("MIMALLOC_PURGE_DELAY", "0").env("MIMALLOC_ALLOW_THP", "0");
     let cache = MEMORY_BYTES.to_string();
     let node = Running::start(command.args(["--disc-cache-bytes", &cache, "--checkpoint-bytes", "8mb"]));
     let client = connect(node.address()).expect("the node listens");
