@@ -139,6 +139,9 @@ pub trait RowTree: Debug + Send + Sync + 'static {
     /// `Corrupt`, `Io`. The rows are unchanged.
     fn compact(&self, ended: &Arc<AtomicBool>) -> Result<(), DiscError>;
 
+    /// Returns the number of batches that compaction has not yet merged. Every scan reads from all of them.
+    fn backlog(&self) -> u32;
+
     /// Returns the size on disk in bytes.
     fn bytes(&self) -> u64;
 

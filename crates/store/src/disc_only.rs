@@ -7,6 +7,7 @@
 //! written as one batch, so the tree always holds the table's state after some commit. Rows are ordered by
 //! key bytes for every table kind.
 
+mod compaction;
 mod empty_ranges;
 mod flush;
 mod merge;

@@ -346,6 +346,10 @@ impl RowTree for LsmTree {
         Ok(())
     }
 
+    fn backlog(&self) -> u32 {
+        u32::try_from(self.tree.as_ref().map_or(0, AbstractTree::l0_run_count)).unwrap_or(u32::MAX)
+    }
+
     fn bytes(&self) -> u64 {
         self.tree.as_ref().map_or(0, AbstractTree::disk_space)
     }

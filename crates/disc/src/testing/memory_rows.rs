@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -44,7 +44,9 @@ struct State {
     /// The disk is full while this is positive.
     full: Arc<AtomicU64>,
     damaged: bool,
+    fixed_backlog: Option<u32>,
     ingested: u64,
+    compacted: u64,
     walked: u64,
     /// The number of trees created, batches written and trees removed.
     steps: u64,
@@ -71,6 +73,11 @@ impl MemoryTrees {
     /// Makes all later reads report corruption.
     pub fn damage(&self) {
         self.0.lock().damaged = true;
+    }
+
+    /// Makes every tree report this backlog, as if a compaction were running at the pace of the writes.
+    pub fn fix_backlog(&self, batches: u32) {
+        self.0.lock().fixed_backlog = Some(batches);
     }
 
     /// Pauses or resumes scans. A paused scan waits before it reads anything.
@@ -102,6 +109,12 @@ impl MemoryTrees {
     #[must_use]
     pub fn ingested(&self) -> u64 {
         self.0.lock().ingested
+    }
+
+    /// Returns the number of compactions.
+    #[must_use]
+    pub fn compacted(&self) -> u64 {
+        self.0.lock().compacted
     }
 
     /// Returns the number of entries that scans have visited, including tombstones.
@@ -141,11 +154,15 @@ impl RowTrees for MemoryTrees {
         state.check_growth()?;
         let rows = Rows::default();
         state.trees.insert((table, generation), rows.clone());
-        Ok(Arc::new(MemoryTree { rows, trees: self.clone() }))
+        Ok(Arc::new(MemoryTree { rows, trees: self.clone(), backlog: AtomicU32::new(0) }))
     }
 
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
-        Ok(Arc::new(MemoryTree { rows: self.rows(table, generation)?, trees: self.clone() }))
+        Ok(Arc::new(MemoryTree {
+            rows: self.rows(table, generation)?,
+            trees: self.clone(),
+            backlog: AtomicU32::new(0),
+        }))
     }
 
     fn copy(&self, table: u64, from: u64, to: u64) -> Result<(), DiscError> {
@@ -194,6 +211,7 @@ impl State {
 struct MemoryTree {
     rows: Rows,
     trees: MemoryTrees,
+    backlog: AtomicU32,
 }
 
 impl RowTree for MemoryTree {
@@ -234,13 +252,20 @@ impl RowTree for MemoryTree {
             state.ingested += 1;
         }
         self.rows.lock().extend(changes);
+        self.backlog.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     fn compact(&self, _: &Arc<AtomicBool>) -> Result<(), DiscError> {
         self.trees.0.lock().check_read()?;
         self.rows.lock().retain(|_, value| value.is_some());
+        self.backlog.store(0, Ordering::Relaxed);
+        self.trees.0.lock().compacted += 1;
         Ok(())
+    }
+
+    fn backlog(&self) -> u32 {
+        self.trees.0.lock().fixed_backlog.unwrap_or_else(|| self.backlog.load(Ordering::Relaxed))
     }
 
     fn bytes(&self) -> u64 {

@@ -134,8 +134,7 @@ impl Store {
         copy.release_flushed(disc_table, batch, &tree, generation);
         if let Some(replica) = &disc_table.replica {
             disc_table.saved.store(0, Ordering::SeqCst);
-            disc_table.uncompacted.fetch_add(1, Ordering::SeqCst);
-            replica.needs_compaction.store(true, Ordering::SeqCst);
+            replica.compaction.record_batch();
         }
         *waiting = None;
         Ok(())

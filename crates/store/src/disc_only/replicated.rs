@@ -2,10 +2,10 @@
 //!
 //! The thread that applies entries also flushes them, so a slow disk delays an entry but never rejects it. On a full
 //! disk, the changes stay in memory. Any other error is permanent: the store then refuses all commits, and its owner
-//! must stop before it reports a result. `saved_trees.rs` handles snapshots.
+//! must stop before it reports a result. `saved_trees.rs` handles snapshots, and `compaction.rs` compaction.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use mnemon_disc::rows::RowTrees;
@@ -13,10 +13,9 @@ use mnemon_disc::volume;
 use parking_lot::Mutex;
 
 use super::WriteBuffer;
+use super::compaction::{BACKLOG_MAX, Compaction};
 use crate::Commit;
-use crate::checkpoint::failed;
 use crate::config::StoreConfig;
-use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::store::Store;
 
@@ -26,8 +25,6 @@ const FLUSH_BYTES_MAX: usize = 8 << 20;
 const STALL_BYTES: usize = 4 * FLUSH_BYTES_MAX;
 /// On a full disk, a replica with this many unflushed bytes fails. Index builds and loads cannot be paused.
 const FAILURE_BYTES: usize = 8 * STALL_BYTES;
-/// The number of uncompacted batches in a tree at which a flush waits for compaction.
-const UNCOMPACTED_BATCHES_MAX: u32 = 64;
 
 /// The state that the tables of a disk-only replica share.
 #[derive(Default)]
@@ -38,8 +35,7 @@ pub(crate) struct ReplicaTrees {
     unflushable: AtomicUsize,
     /// The highest generation of any tree. It is not per table, because table IDs can be reused.
     pub(super) generation: AtomicU64,
-    pub(super) needs_compaction: AtomicBool,
-    is_compacting: AtomicBool,
+    pub(super) compaction: Compaction,
     no_space: Mutex<Option<String>>,
     failure: OnceLock<StoreError>,
 }
@@ -138,6 +134,7 @@ impl Store {
         let pending = self.pending_bytes();
         let flushable = pending.saturating_sub(replica.unflushable.fetch_min(pending, Ordering::Relaxed));
         let share = (*replica.budget / Arc::strong_count(&replica.budget)).min(FLUSH_BYTES_MAX);
+        self.pace_writes(&replica.compaction, flushable, share);
         let threshold = if replica.no_space.lock().is_some() { FAILURE_BYTES } else { share };
         if flushable > threshold
             && let Err(cause) = self.flush_trees()
@@ -156,7 +153,7 @@ impl Store {
         let Some(replica) = self.replica_trees() else { return Ok(()) };
         self.check_trees()?;
         let flushed = self.copies().iter().try_for_each(|copy| {
-            self.compact_tree(copy, UNCOMPACTED_BATCHES_MAX)?;
+            self.compact_tree(copy, BACKLOG_MAX)?;
             self.flush_rows(copy).map(drop)
         });
         match &flushed {
@@ -168,37 +165,5 @@ impl Store {
             Err(cause) => return Err(replica.fail(cause.clone())),
         }
         flushed
-    }
-
-    /// Whether a compaction is due and none is running. If so, the caller must run [`Store::compact_trees`].
-    #[must_use]
-    pub fn claim_compaction(&self) -> bool {
-        self.replica_trees().is_some_and(|replica| {
-            replica.needs_compaction.load(Ordering::SeqCst)
-                && !replica.is_compacting.swap(true, Ordering::SeqCst)
-        })
-    }
-
-    /// Compacts the trees of a disk-only replica. Blocks the caller, but not commits.
-    ///
-    /// # Errors
-    /// `Disc`, `DiscFull`. The rows are unchanged.
-    pub fn compact_trees(&self) -> Result<(), StoreError> {
-        let Some(replica) = self.replica_trees() else { return Ok(()) };
-        replica.needs_compaction.store(false, Ordering::SeqCst);
-        let compacted = self.copies().iter().try_for_each(|copy| self.compact_tree(copy, 1));
-        replica.is_compacting.store(false, Ordering::SeqCst);
-        compacted
-    }
-
-    fn compact_tree(&self, copy: &TableReplica, min_batches: u32) -> Result<(), StoreError> {
-        let (Some(table), Some(tree)) = (copy.disc_only_part(), copy.tree()) else { return Ok(()) };
-        let space = self.space()?;
-        let Some(_at_work) = space.work() else { return Ok(()) };
-        if table.uncompacted.load(Ordering::SeqCst) >= min_batches {
-            tree.compact(&space.ended).map_err(failed)?;
-            table.uncompacted.store(0, Ordering::SeqCst);
-        }
-        Ok(())
     }
 }

@@ -44,8 +44,6 @@ pub(crate) struct DiscOnlyTable {
     pub(super) replica: Option<Arc<ReplicaTrees>>,
     /// In a replica: the generation of a saved tree that equals the current one, or 0.
     pub(super) saved: AtomicU64,
-    /// In a replica: the number of batches since the last compaction.
-    pub(super) uncompacted: AtomicU32,
 }
 
 /// An existing on-disk tree, opened at startup.
@@ -76,7 +74,6 @@ impl DiscOnlyTable {
             dead: Mutex::new(meta.map(broken).unwrap_or_default()),
             replica: space.replica.clone(),
             saved: AtomicU64::new(0),
-            uncompacted: AtomicU32::new(0),
         }
     }
 

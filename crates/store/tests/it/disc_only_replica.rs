@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon_disc::DataDirectory;
 use mnemon_disc::checkpoint::CheckpointOptions;
@@ -200,6 +201,47 @@ fn a_full_disc_rejects_no_commit_and_a_read_error_is_permanent() {
     trees.fail_reads(None);
     assert_eq!(member.apply(31..32), None);
     assert!(member.store.check_trees().is_err());
+}
+
+/// Applies entries until the replica has written `batches` more batches.
+#[cfg(test)]
+fn write_batches(member: &Member, trees: &MemoryTrees, batches: u64) {
+    let end = trees.ingested() + batches;
+    while trees.ingested() < end {
+        member.apply(0..5).unwrap();
+    }
+}
+
+#[test]
+fn commits_do_not_wait_for_the_end_of_a_compaction_that_keeps_up_with_them() {
+    let trees = MemoryTrees::default();
+    let member = Member::start(&FaultyDisc::new(), Some(&trees), Kind::Set);
+    write_batches(&member, &trees, 1);
+    assert!(member.store.claim_compaction());
+    trees.fix_backlog(4);
+    write_batches(&member, &trees, 200);
+    assert_eq!(trees.compacted(), 0);
+}
+
+#[test]
+fn commits_pause_while_a_compaction_is_behind() {
+    let trees = MemoryTrees::default();
+    let member = Member::start(&FaultyDisc::new(), Some(&trees), Kind::Set);
+    write_batches(&member, &trees, 1);
+    assert!(member.store.claim_compaction());
+    trees.fix_backlog(10);
+    let began = mnemon_platform::since_boot();
+    write_batches(&member, &trees, 5);
+    // The first batch may have been complete already, and each of the others pauses for 16 ms.
+    assert!(mnemon_platform::since_boot().saturating_sub(began) >= Duration::from_millis(60));
+    assert_eq!(trees.compacted(), 0);
+}
+
+#[test]
+fn a_writer_compacts_if_no_other_thread_does() {
+    let trees = MemoryTrees::default();
+    write_batches(&Member::start(&FaultyDisc::new(), Some(&trees), Kind::Set), &trees, 150);
+    assert_eq!(trees.compacted(), 2);
 }
 
 #[test]
